@@ -52,6 +52,7 @@ pub use apps::model::retention::{ArchiveSummary, DropModule, PurgeTable, RetireV
 pub use apps::model::safeguards::{AutomaticRevert, RevertCause, SafeguardState, Safeguards};
 pub use apps::model::usage::Usage;
 pub use apps::model::verification::{AssignVerification, RowTally, Verification, VerificationReport, VerifiedRows};
+pub use apps::retained_tables::INACTIVE;
 pub use apps::verification::verify_rows;
 pub use change::level::features::Feature;
 pub use change::level::{NextLevel, next_level};
@@ -139,6 +140,7 @@ pub use tables::model::moves::{
     Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, Rename, RunningMoves, StoredMove, TableMove,
 };
 pub use tables::model::row_schema::RowSchema;
+pub use tables::model::steps::spec::StepAction;
 pub use tables::model::steps::spec::{Grouping, TableStep};
 pub use tables::model::steps::{BoundStep, PendingStep, RunningStep, RunningSteps, StepStatus, Steps};
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};

@@ -22,7 +22,9 @@ use crate::apps::{
     step_preview, transform_package, usage,
 };
 use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
-use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
+use crate::documents::collections::{
+    self, APPLICATION as DOCUMENTS, conversion as collection_conversion, dry_run as collection_dry_run,
+};
 use crate::documents::listing;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
@@ -151,6 +153,10 @@ routes! {
     Serving  Bulk     Control  PUT    "/v1/collections/{collection}" => collections::set, SetCollection;
     Serving  Bulk     Control  DELETE "/v1/collections/{collection}" => collections::drop_one, DropCollection;
     Serving  Ordinary Data     POST   "/v1/collections/{collection}/bulk" => documents::bulk, WriteDocuments;
+    Serving  Bulk     Control  GET    "/v1/collections/{collection}/conversion" => collection_conversion::show, To(See);
+    Serving  Bulk     Control  PUT    "/v1/collections/{collection}/conversion" => collection_conversion::convert, With(Change, DOCUMENTS);
+    Serving  Bulk     Control  POST   "/v1/collections/{collection}/conversion/finalize" => collection_conversion::finalize, With(Change, DOCUMENTS);
+    Serving  Bulk     Control  POST   "/v1/collections/{collection}/conversion/revert" => collection_conversion::revert, With(Change, DOCUMENTS);
     Serving  Ordinary Data     GET    "/v1/collections/{collection}/count" => listing::count, Within(Read, DOCUMENTS, "{collection}");
     Serving  Ordinary Data     GET    "/v1/collections/{collection}/documents" => listing::list, Within(Read, DOCUMENTS, "{collection}");
     Serving  Ordinary Data     POST   "/v1/collections/{collection}/documents" => documents::create, WriteDocuments;
@@ -159,6 +165,7 @@ routes! {
     Serving  Ordinary Data     PATCH  "/v1/collections/{collection}/documents/{id}" => documents::patch_one, WriteDocuments;
     Serving  Ordinary Data     DELETE "/v1/collections/{collection}/documents/{id}" => documents::delete_one, WriteDocuments;
     Serving  Ordinary Data     GET    "/v1/collections/{collection}/documents/{id}/versions" => documents::versions, Within(Read, DOCUMENTS, "{collection}");
+    Serving  Bulk     Control  POST   "/v1/collections/{collection}/dry-run" => collection_dry_run::run, With(Change, DOCUMENTS);
     Serving  Operator Control  GET    "/v1/consumers" => consumers::list, To(See);
     Local    Bulk     Control  POST   "/v1/copies" => copies::begin, To(Backup);
     Local    Operator Control  DELETE "/v1/copies/{copy}" => copies::end, To(Backup);

@@ -83,6 +83,14 @@ fn summary(catalog: &Catalog, id: ChangeId, change: &Change) -> ChangeSummary {
     let mut shown = ChangeSummary::new(id.0, kind, change.subject.to_string(), show_stage(change.stage));
     match &change.subject {
         Subject::Application(upgrade) => {
+            // Only the plan of a collection's change has a reason.
+            if let Some(planned) = change
+                .history
+                .first()
+                .filter(|it| matches!(it.kind, ChangeEventKind::Planned { .. }) && !it.reason.is_empty())
+            {
+                shown.subject.clone_from(&planned.reason);
+            }
             shown.application = Some(upgrade.application.clone());
             shown.from = upgrade.from.map(|version| version.0);
             shown.to = Some(upgrade.to.0);

@@ -20,7 +20,7 @@ use crate::service::Api;
 use crate::tables::remainders::{self, Position};
 
 /// The maximum number of rows that one request examines.
-const PAGE_ROWS_MAX: u64 = 10_000;
+pub(crate) const PAGE_ROWS_MAX: u64 = 10_000;
 /// The time after which a request starts no further read.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -57,6 +57,11 @@ pub(crate) async fn revert(
     preview.warnings = catalog.untracked_split_warnings(id);
     preview.warnings.extend(loss_warning(&catalog, id));
     preview.warnings.extend(call_warning(&api, &catalog, upgrade));
+    if catalog.stepping(&upgrade.application).is_some() {
+        preview
+            .warnings
+            .extend(displaced_warning(&api, &upgrade.application).await?);
+    }
     if let Some(rows) = catalog.partial_rows(id) {
         let problem = format!("the revert would restore partial documents: {rows}");
         if catalog.revert_needs_approval(id) {
@@ -68,6 +73,17 @@ pub(crate) async fn revert(
         }
     }
     Ok(Json(preview))
+}
+
+/// Returns a warning if values are displaced. A write through a step can displace those of other rows in its group.
+async fn displaced_warning(api: &Api, name: &str) -> Result<Option<String>, ApiError> {
+    let (_, page) = remainders::read(api, name, machine::remainders::Request::Summary).await?;
+    let displaced = page
+        .stores
+        .iter()
+        .filter(|it| it.purpose == machine::remainders::Purpose::Displaced);
+    let count: u64 = displaced.map(|it| it.totals.records).sum();
+    Ok((count > 0).then(|| format!("the revert does not restore the values that later writes have displaced ({count}): `seachange app remainders {name}` lists them")))
 }
 
 /// Returns a warning if the version that a revert restores cannot receive the results of existing calls.
@@ -183,7 +199,7 @@ fn displacement_warnings(catalog: &Catalog, application: &str) -> BTreeSet<Strin
 }
 
 /// Examines up to `rows_max` rows after the key `after`. Returns the last key if more rows follow.
-async fn scan(
+pub(crate) async fn scan(
     api: &Api,
     application: &str,
     mut after: Bytes,

@@ -49,6 +49,11 @@ impl Catalog {
         }
         callable.extend(self.stores(name).iter().filter_map(|store| Some(store.moves()?.to)));
         callable.extend(self.stores(name).iter().filter_map(|store| Some(store.step()?.version)));
+        callable.extend(
+            self.open_steps(name)
+                .flat_map(|it| &it.steps)
+                .map(|it| it.bound.version),
+        );
         callable
     }
 

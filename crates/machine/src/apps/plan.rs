@@ -29,6 +29,7 @@ fn plan_with(
     }
     let mut breaks = breaks::dropped_commands(catalog, &plan, safeguards);
     breaks.extend(breaks::broken_events(catalog, &plan, safeguards));
+    let actions = super::collections::collection_actions(catalog, &plan.manifest, safeguards.contract.as_deref());
     let PlanApplication {
         manifest,
         code,
@@ -53,7 +54,13 @@ fn plan_with(
         tables_before: BTreeMap::new(),
     };
     let subject = Subject::Application(upgrade);
-    Decision::Planned(lifecycle::begin(catalog, (index, time), subject, what, ""))
+    Decision::Planned(lifecycle::begin(
+        catalog,
+        (index, time),
+        subject,
+        what,
+        &actions.unwrap_or_default(),
+    ))
 }
 
 /// Plans an upgrade with safeguards, or rejects it.

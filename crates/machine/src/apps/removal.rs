@@ -23,6 +23,12 @@ impl Machine {
         if let Some((id, running, upgrade)) = self.catalog.running_change(&name) {
             return preconditions::change_running(id, running, upgrade);
         }
+        if self.catalog.has_open_steps(&name) {
+            return refused(
+                "change_running",
+                format!("{name} has an open conversion: revert or finalize it first"),
+            );
+        }
         let brings = |migration: &Migration| migration.plan.application == name;
         if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {
             let reason =

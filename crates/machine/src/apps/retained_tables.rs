@@ -16,6 +16,9 @@ use crate::{
     limits, refused,
 };
 
+/// The prefix with which [`Read::QueryWithRetainedTable`] names the inactive table of a detached step.
+pub const INACTIVE: &str = "inactive.";
+
 /// Table ids by name.
 pub(crate) type TableIds = BTreeMap<String, TableId>;
 
@@ -38,7 +41,10 @@ impl Catalog {
         else {
             return None;
         };
-        let id = self.retained_table(application, table)?;
+        let id = match table.strip_prefix(INACTIVE) {
+            Some(table) => self.inactive_table(application, table)?,
+            None => self.retained_table(application, table)?,
+        };
         let mut catalog = self.clone();
         let application = catalog.applications.get_mut(application)?;
         application.tables.insert(table.clone(), id);

@@ -56,9 +56,14 @@ fn revert_reader<'c>(
     let name = &plan.manifest.application;
     let application = catalog.applications.get(name)?;
     let (target, moved) = if safeguards.replace {
-        let running = catalog.moving(name).into_iter().flat_map(|it| &it.moves);
+        let running = catalog
+            .moving(name)
+            .into_iter()
+            .flat_map(|it| &it.moves)
+            .map(|it| &it.spec);
+        let running = running.chain(catalog.renames_of(name).iter().map(|it| &it.spec));
         // A replacement can have other reverse programs.
-        let declared = running.filter_map(|one| safeguards.moves().iter().find(|it| it.has_tables_of(&one.spec)));
+        let declared = running.filter_map(|one| safeguards.moves().iter().find(|it| it.has_tables_of(one)));
         (catalog.upgrade(application.reversible?)?.from?, declared.collect())
     } else {
         (

@@ -87,6 +87,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     catalog.absent.remove(&id);
     if ends_here {
         applied::record_final(catalog, name, *to);
+        steps::detached::perform(catalog, name, (id, time), *to);
     }
     checks::background::after_switch(catalog, id, table_next);
     indexes::settle(catalog, name, time, table_next);

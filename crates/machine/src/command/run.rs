@@ -84,8 +84,7 @@ impl Machine {
         let has_steps = |version: crate::Version| {
             let running = self
                 .catalog
-                .stepping(name)
-                .into_iter()
+                .open_steps(name)
                 .flat_map(|it| &it.steps)
                 .map(|it| &it.bound);
             running

@@ -136,7 +136,7 @@ impl Catalog {
         running.extend(
             self.steps
                 .values()
-                .flat_map(|it| &it.running)
+                .flat_map(|it| it.open())
                 .map(|it| (it.ledger, it.scan)),
         );
         for (name, conversions) in self.conversions.iter() {

@@ -82,7 +82,7 @@ fn move_rows(catalog: &Catalog) -> Option<Batch> {
             let rate = catalog
                 .moving(application)
                 .map(|it| it.rate)
-                .or_else(|| Some(catalog.stepping(application)?.rate))?;
+                .or_else(|| Some(catalog.backfilled_steps(application)?.rate))?;
             let rows = rows_per_batch(rate);
             Some(Batch {
                 body: Body::FillTable(next_move(catalog, application, rows)?),

@@ -536,15 +536,16 @@ mod tests {
                 // Approximate a shell's handling of quotes and redirections. The end-to-end test runs the examples in a
                 // real shell.
                 let line = example.split(" > ").next().unwrap();
-                let parts: Vec<&str> = line.split('\'').collect();
-                let mut line: Vec<String> = parts[0].split_whitespace().map(str::to_owned).collect();
-                line.extend(parts.get(1).map(|quoted| (*quoted).to_owned()));
-                line.extend(
-                    parts
-                        .get(2)
-                        .into_iter()
-                        .flat_map(|rest| rest.split_whitespace().map(str::to_owned)),
-                );
+                let parts = line.split('\'').zip([false, true].into_iter().cycle());
+                let line: Vec<&str> = parts
+                    .flat_map(|(part, is_quoted)| {
+                        if is_quoted {
+                            vec![part]
+                        } else {
+                            part.split_whitespace().collect()
+                        }
+                    })
+                    .collect();
                 let parsed = help::command().try_get_matches_from(&line);
                 assert!(parsed.is_ok(), "{words}: {example}: {parsed:?}");
             }

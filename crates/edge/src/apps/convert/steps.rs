@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::wire::StepDeclaration;
 use machine::manifest::Error;
-use machine::{Grouping, TableStep};
+use machine::{Grouping, StepAction, TableStep};
 
 /// The functions that a step's jq program can use. A lookup without a result in the input ends the program with a request.
 /// The text has one line, so that error messages have the author's line numbers.
@@ -57,7 +57,14 @@ pub(super) fn read((position, step): (usize, &StepDeclaration)) -> Result<TableS
             .all(|it| it != "*")
             .then(|| fields.iter().map(|it| super::pointer(it)).collect())
     };
+    let action = step.action.as_ref().map(|name| {
+        StepAction::ALL
+            .into_iter()
+            .find(|it| it.name() == name)
+            .ok_or_else(|| invalid("/action", format!("unknown action {name:?}")))
+    });
     Ok(TableStep {
+        action: action.transpose()?,
         name: step.name.clone(),
         from: groupings("/from", &step.from)?,
         to: groupings("/to", &step.to)?,
@@ -91,6 +98,7 @@ pub(crate) fn show(step: &TableStep) -> StepDeclaration {
         .as_ref()
         .map(|(up, down)| (source(up), source(down)))
         .unzip();
+    shown.action = step.action.map(|it| it.name().to_owned());
     for (table, fields) in &step.reads {
         shown
             .reads

@@ -41,7 +41,15 @@ impl Operation for ChangePlan {
 
 /// Plans the installation or upgrade of an application.
 pub(crate) async fn plan(api: &Api, call: Call<ChangePlan>) -> Result<Written<Planned>, ApiError> {
-    let (plan, safeguards) = read_plan(api, call.input)?;
+    let (plan, safeguards) = validate_plan(api, call.input).await?;
+    let entry = plan_entry(plan.clone(), safeguards.clone());
+    let planned = api.propose_plan(call.request, entry).await;
+    planned.map_err(|error| locate_rejection(api, &plan, &safeguards, error))
+}
+
+/// Converts a plan, and checks its manifest and its programs.
+pub(crate) async fn validate_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication, Safeguards), ApiError> {
+    let (plan, safeguards) = read_plan(api, plan)?;
     // Apply repeats these checks on every node. Checking here keeps an invalid manifest out of the log.
     let invalid = |error| invalid_manifest(Code::ManifestInvalid, &error);
     plan.manifest.check().map_err(invalid)?;
@@ -50,9 +58,7 @@ pub(crate) async fn plan(api: &Api, call: Call<ChangePlan>) -> Result<Written<Pl
         contract.check(&plan.manifest).map_err(invalid)?;
     }
     programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    let entry = plan_entry(plan.clone(), safeguards.clone());
-    let planned = api.propose_plan(call.request, entry).await;
-    planned.map_err(|error| locate_rejection(api, &plan, &safeguards, error))
+    Ok((plan, safeguards))
 }
 
 /// Adds a pointer to a rejection by apply, which reports none, if the same precondition still fails.

@@ -7,7 +7,7 @@ mod modules;
 mod takeover_abort;
 
 pub(crate) use changes::{
-    StepChange, StepResponse, parse_plan, plan, plan_entry, read_plan, step, step_named, supported_plan,
+    StepChange, StepResponse, parse_plan, plan, plan_entry, read_plan, step, step_named, supported_plan, validate_plan,
 };
 pub(crate) use commands::{Command, check_name, check_names, submit};
 pub(crate) use modules::{Module, admit_module, store_module};

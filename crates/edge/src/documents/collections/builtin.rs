@@ -55,9 +55,14 @@ impl Documents {
         else {
             return Ok(None);
         };
-        let contract = catalog.contract(APPLICATION, active.manifest.version);
+        self.manifest_of(catalog, &active.manifest).map(Some)
+    }
+
+    /// Returns the built-in manifest with the tables and configuration of a stored version.
+    pub(super) fn manifest_of(&self, catalog: &Catalog, stored: &machine::Manifest) -> Result<AppManifest, ApiError> {
+        let contract = catalog.contract(APPLICATION, stored.version);
         let mut indexes = spec::show_indexes(contract);
-        let tables = active.manifest.tables.iter().map(|table| {
+        let tables = stored.tables.iter().map(|table| {
             let mut table = spec::show_table(table);
             table.indexes = indexes.remove(&table.name).unwrap_or_default();
             table
@@ -69,7 +74,7 @@ impl Documents {
         let mut manifest = self.release(catalog).manifest.clone();
         manifest.tables = tables.collect();
         manifest.config = config;
-        Ok(Some(manifest))
+        Ok(manifest)
     }
 
     /// Applies `alter` to the active manifest. Returns `None` if neither the manifest nor the module would change.
@@ -91,6 +96,9 @@ impl Documents {
         let active = self.active_manifest(catalog)?;
         let mut manifest = active.clone().unwrap_or_else(|| release.manifest.clone());
         alter(&mut manifest);
+        if let Some(active) = &active {
+            super::conversion::check_preserved(catalog, active, &manifest)?;
+        }
         let has_upgrade = catalog.has(Feature::DocumentsUpgrade);
         if active.as_ref() == Some(&manifest) && (!has_upgrade || release.is_active(catalog)) {
             return Ok(None);

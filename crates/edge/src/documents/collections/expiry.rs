@@ -94,6 +94,7 @@ pub(super) async fn set_rules(
         change: changed.change.or(restored),
         done: changed.done && wait_for_recomputation(api, name).await?,
         expiry: impact.filter(|_| shows_counts),
+        removes: Vec::new(),
         warnings: Vec::from_iter(warning),
     })
 }
@@ -132,7 +133,7 @@ fn unconfirmed(name: &str, impact: &ExpiryImpact, shows_counts: bool) -> ApiErro
     ApiError::new(Code::ChangeRefused, detail).with_reason(ErrorBody::EXPIRY_SHORTENED)
 }
 
-async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpact, ApiError> {
+pub(super) async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpact, ApiError> {
     #[derive(Deserialize)]
     struct Page {
         #[serde(flatten)]
@@ -160,7 +161,7 @@ async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpac
 }
 
 /// Waits until the collection's timer has processed its last page. Returns `false` if that takes too long.
-async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError> {
+pub(super) async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     let read_timer = || api.get(APPLICATION, TIMERS, timer_key(name), Consistency::Linearizable);
     while read_timer().await?.1.is_some() {

@@ -4,6 +4,8 @@
 //! collection plans an ordinary upgrade of that application with a new manifest.
 
 mod builtin;
+pub(crate) mod conversion;
+pub(crate) mod dry_run;
 mod exact_numbers;
 mod expiry;
 pub(crate) mod manifest;
@@ -108,16 +110,21 @@ pub(crate) async fn set(
 ) -> Result<Response, ApiError> {
     check_name(&name)?;
     let parameters = SetParameters::of(request.uri())?;
-    let Some((mut rules, body)) = read_rules(&api, request).await? else {
+    let Some((rules, body)) = read_rules(&api, request).await? else {
         service::require(&api, &context, &name).await?;
         return Ok(render(name, Changed::new(None, true)));
     };
-    // The module of 0.2.0 rounds every number, and rejects unknown keywords.
-    if rules.schema.is_some() && api.fresh_catalog().await?.1.has(Feature::DocumentsUpgrade) {
-        rules = exact_numbers::preserve(rules, &body);
-    }
+    let rules = with_exact_numbers(&api, rules, &body).await?;
     let changed = service::set(&api, &context, &name, &rules, parameters.shorten_expiry).await?;
     Ok(render(name, changed))
+}
+
+async fn with_exact_numbers(api: &Api, rules: CollectionRules, text: &[u8]) -> Result<CollectionRules, ApiError> {
+    // The module of 0.2.0 rounds every number, and rejects unknown keywords.
+    if rules.schema.is_some() && api.fresh_catalog().await?.1.has(Feature::DocumentsUpgrade) {
+        return Ok(exact_numbers::preserve(rules, text));
+    }
+    Ok(rules)
 }
 
 /// Reads the body of a `PUT`, and returns its rules and its text. Returns `None` if it is empty.
@@ -228,6 +235,9 @@ pub(crate) struct CollectionChanged {
     /// The effect on existing documents, if `expire_after_ms` changed and the caller may read the collection.
     #[serde(skip_serializing_if = "Option::is_none")]
     expiry: Option<ExpiryImpact>,
+    /// The indexes and rules that the change removes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    removes: Vec<String>,
     /// The rules that may not have the intended effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
@@ -244,6 +254,7 @@ fn render(name: String, changed: Changed) -> Response {
         change: changed.change,
         done: changed.done,
         expiry: changed.expiry,
+        removes: changed.removes,
         warnings: changed.warnings,
     };
     (status, Json(body)).into_response()

@@ -50,9 +50,21 @@ pub(super) async fn check(
     if !is_dropped && !exists(&catalog, name) {
         return Ok(warnings);
     }
+    check_table(api, context, (name, name), schema).await?;
+    Ok(warnings)
+}
+
+/// Rejects a schema that a document in `table` violates. The table belongs to the collection `name`.
+pub(super) async fn check_table(
+    api: &Api,
+    context: &RequestContext,
+    (name, table): (&str, &str),
+    schema: &Value,
+) -> Result<(), ApiError> {
+    let is_dropped = api.cluster.catalog().retained_table(APPLICATION, name).is_some();
     let (mut after, mut limit) = (None, None);
     loop {
-        let found = match find_violations(api, schema, name, after.as_deref(), limit).await {
+        let found = match find_violations(api, schema, table, after.as_deref(), limit).await {
             // With one document per call, validation has as much fuel as it has in a write.
             Err(error) if is_exhausted(&error) && limit.is_none() => {
                 limit = Some(1);
@@ -70,7 +82,7 @@ pub(super) async fn check(
         }
         match found.next {
             Some(next) => after = Some(next),
-            None => return Ok(warnings),
+            None => return Ok(()),
         }
     }
 }

@@ -20,6 +20,7 @@ pub(super) struct Changed {
     pub change: Option<u64>,
     pub done: bool,
     pub expiry: Option<ExpiryImpact>,
+    pub removes: Vec<String>,
     pub warnings: Vec<String>,
 }
 
@@ -29,6 +30,7 @@ impl Changed {
             change,
             done,
             expiry: None,
+            removes: Vec::new(),
             warnings: Vec::new(),
         }
     }
@@ -57,6 +59,7 @@ pub(super) async fn set(
     let mut changed = expiry::set_rules(api, context, name, rules, active.expire_after_ms, shorten_expiry).await?;
     warnings.extend(unmatched_fields::check(api, context, name, rules, &active).await);
     changed.warnings.extend(warnings);
+    changed.removes = super::dry_run::removed_rules(&active, rules);
     Ok(changed)
 }
 
@@ -168,7 +171,7 @@ pub(super) async fn change(
     loop {
         let catalog = api.initialized_catalog().await?;
         if let Some((id, ..)) = catalog.running_change(APPLICATION) {
-            if index_violation(api, context, &catalog, id).is_some() {
+            if blocking_documents(api, context, &catalog, id).is_some() {
                 // The change is blocked by documents, and the request that planned it is no longer waiting to abort
                 // it.
                 abort(api, context, id).await?;
@@ -225,7 +228,7 @@ pub(super) async fn plan(
 }
 
 /// Waits until a change ends or the request's hold time expires.
-async fn wait_for_change(api: &Api, context: &RequestContext, id: ChangeId) -> Result<Changed, ApiError> {
+pub(super) async fn wait_for_change(api: &Api, context: &RequestContext, id: ChangeId) -> Result<Changed, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
         let catalog = api.cluster.catalog();
@@ -239,7 +242,7 @@ async fn wait_for_change(api: &Api, context: &RequestContext, id: ChangeId) -> R
             }
             Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
         };
-        if !done && let Some((code, detail)) = index_violation(api, context, &catalog, id) {
+        if !done && let Some((code, detail)) = blocking_documents(api, context, &catalog, id) {
             // Abort the change, which would otherwise block all other changes until the documents are fixed.
             abort(api, context, id).await?;
             let detail = format!("{detail}; the request had no effect");
@@ -262,8 +265,12 @@ async fn abort(api: &Api, context: &RequestContext, id: ChangeId) -> Result<(), 
     aborted.into_result().await.map(drop)
 }
 
-/// Describes the documents that violate an index added by change `id`, once that index is fully built.
-fn index_violation(api: &Api, context: &RequestContext, catalog: &Catalog, id: ChangeId) -> Option<(Code, String)> {
+/// Describes the documents that violate an index added by change `id`, once that index is fully built, or that
+/// its conversion has failed on.
+fn blocking_documents(api: &Api, context: &RequestContext, catalog: &Catalog, id: ChangeId) -> Option<(Code, String)> {
+    if let Some(detail) = super::conversion::blocked_switch(api, context, catalog, id) {
+        return Some((Code::DocumentInvalid, detail));
+    }
     let indexes = catalog.indexes.get(APPLICATION)?.stored.values();
     let mut built = indexes.filter(|index| index.pending_change == Some(id) && index.done.is_some());
     let index = built.find(|index| index.duplicates > 0 || index.failed > 0)?;

@@ -118,21 +118,15 @@ impl Source {
     /// Rejects a migration between layouts that differ by a step, or that may come to do so.
     async fn reject_steps(&self, catalog: &Catalog) -> Result<(), ApiError> {
         let (name, theirs) = (&self.application, self.layout.version.0);
-        let Some(own) = catalog
-            .active_version(name)
-            .filter(|_| !catalog.is_builtin_documents(name))
-        else {
-            return Ok(());
-        };
-        let (own, source) = (
-            own.manifest.version,
-            self.admin.internal_commands(name).await.map_err(remote_error)?,
-        );
+        let source = self.admin.internal_commands(name).await.map_err(remote_error)?;
         if source.has_open_steps || catalog.has_open_steps(name) {
             return Err(refusal(format!(
-                "an upgrade of {name} with steps is open in one of the clusters: finalize or revert it first"
+                "{name} has an open step or conversion in one of the clusters: finalize or revert it first"
             )));
         }
+        let Some(own) = catalog.active_version(name).map(|it| it.manifest.version) else {
+            return Ok(());
+        };
         let applied = catalog.applied_steps(name, own);
         let only_here = applied
             .iter()

@@ -81,15 +81,18 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, time: TimeMs, request
     let restarts = request.paused == Some(false) && catalog.has(Feature::RowChecks);
     let moves = catalog.moves.get_mut(&request.application);
     let moving = moves.and_then(|moves| moves.running.as_mut());
-    let stepping = catalog
-        .steps
-        .get_mut(&request.application)
-        .and_then(|it| it.running.as_mut());
+    let stepping = Vec::from_iter(
+        catalog
+            .steps
+            .get_mut(&request.application)
+            .into_iter()
+            .flat_map(|it| it.open_mut()),
+    );
     let (conversions, indexes) = (
         catalog.conversions.get_mut(&request.application),
         catalog.indexes.get_mut(&request.application),
     );
-    if conversions.is_none() && indexes.is_none() && moving.is_none() && stepping.is_none() {
+    if conversions.is_none() && indexes.is_none() && moving.is_none() && stepping.is_empty() {
         let reason = format!(
             "{} has no row conversion, table move or index backfill in progress",
             request.application
@@ -117,7 +120,7 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, time: TimeMs, request
         moving.paused = request.paused.unwrap_or(moving.paused);
         moving.rate = request.rate.unwrap_or(moving.rate);
     }
-    if let Some(running) = stepping {
+    for running in stepping {
         running.paused = request.paused.unwrap_or(running.paused);
         running.rate = request.rate.unwrap_or(running.rate);
     }

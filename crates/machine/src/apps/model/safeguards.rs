@@ -314,7 +314,7 @@ mod tests {
                     verify_data: revert_on_trap,
                     contract: revert_on_trap.then(|| {
                         Box::new(Contract {
-steps: vec![crate::TableStep::default()],
+                            steps: vec![crate::TableStep::default()],
                             transform: Some(Version(3)),
                             upcasts: vec![Upcast {
                                 command: "transfer".into(),

@@ -173,6 +173,33 @@ fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>
     ids.collect()
 }
 
+/// Returns the name under which the writes to a table are compared. `name` is its name in the new version.
+fn previous_name<'c>(
+    catalog: &'c Catalog,
+    application: &str,
+    id: crate::TableId,
+    name: Option<&'c str>,
+) -> Option<&'c str> {
+    // A replacement is compared with a version that already uses the target tables.
+    if catalog
+        .applications
+        .get(application)
+        .is_none_or(|it| it.reversible.is_some())
+    {
+        return name;
+    }
+    let renamed = catalog
+        .renames_of(application)
+        .iter()
+        .find(|it| it.table == id)
+        .map(|it| it.spec.from.as_str());
+    // Writes to the target of a move were propagated back, and are compared in the source table.
+    renamed
+        .or(name)
+        .filter(|_| !catalog.is_filled_table(application, id))
+        .or_else(|| catalog.replaced_table(application, id))
+}
+
 /// Converts the new version's effects to the previous version's shapes and event versions. Also returns the documents
 /// that do not survive the round trip.
 fn convert_to_previous<'a>(
@@ -196,25 +223,9 @@ fn convert_to_previous<'a>(
             return Ok((without_effects(Outcome::Failed(failure)), Vec::new()));
         }
     };
-    // A replacement is compared with a version that already uses the target tables.
-    let moving = Some(&before.manifest.application).filter(|name| {
-        catalog
-            .applications
-            .get(*name)
-            .is_some_and(|it| it.reversible.is_none())
-    });
     for (id, key, row) in effects.writes.all() {
-        // Writes to the target of a move were propagated back, and are compared in the source table.
-        let has_moved = moving.is_some_and(|name| catalog.is_filled_table(name, id));
-        let before_moving = || moving.and_then(|name| catalog.replaced_table(name, id));
-        let renamed = moving.and_then(|name| catalog.renames_of(name).iter().find(|it| it.table == id));
-        let Some((name, old)) = renamed
-            .map(|it| it.spec.from.as_str())
-            .or_else(|| tables.name(id))
-            .filter(|_| !has_moved)
-            .or_else(before_moving)
-            .and_then(|name| Some((name, before.manifest.table(name)?)))
-        else {
+        let name = previous_name(catalog, &before.manifest.application, id, tables.name(id));
+        let Some((name, old)) = name.and_then(|name| Some((name, before.manifest.table(name)?))) else {
             continue;
         };
         let position = (name.to_owned(), Bytes::copy_from_slice(key));

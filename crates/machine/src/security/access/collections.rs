@@ -8,14 +8,11 @@
 
 use std::borrow::Cow;
 
+use crate::apps::collections::{CHUNKS_TABLE, SHARED_TABLES};
 use crate::manifest::{DOCUMENTS, is_name};
 use crate::tables::model::json::{self, Items};
 use crate::{Action, Caller, Catalog, Digest, Feature, Grant, Request, Right};
 
-/// The table that stores the files of all collections.
-const CHUNKS_TABLE: &str = "pieces";
-/// Tables that hold data of all collections. No per-collection grant covers them.
-pub(super) const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
 /// The number of hexadecimal digits in the unguessable part of an upload's name.
 const UPLOAD_DIGITS: usize = 32;
 

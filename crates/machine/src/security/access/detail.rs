@@ -1,13 +1,9 @@
 //! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use super::collections::SHARED_TABLES;
+use crate::apps::collections::collection_actions;
 use crate::migration::model::replication::Replicate;
-use crate::tables::model::json;
 use crate::{
-    BackupKind, Body, Catalog, ChangeAccess, ChangeAdmission, ChangeRevocation, Contract, DOCUMENTS, DOCUMENTS_ABOUT,
-    Feature, Manifest, Security, TableIndex, TokenId, limits,
+    BackupKind, Body, Catalog, ChangeAccess, ChangeAdmission, ChangeRevocation, Contract, Manifest, Security, TokenId,
 };
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
@@ -115,67 +111,10 @@ fn revocation(request: &ChangeRevocation) -> String {
 
 fn version(catalog: &Catalog, manifest: &Manifest, contract: Option<&Contract>) -> String {
     let version = format!("{} {}", manifest.application, manifest.version);
-    let is_documents = manifest.about == DOCUMENTS_ABOUT && catalog.is_builtin_documents(&manifest.application);
-    if !is_documents || !catalog.has(Feature::AuditedCollections) {
-        return version;
+    match collection_actions(catalog, manifest, contract) {
+        Some(actions) => format!("{version}: {actions}"),
+        None => version,
     }
-    let before = catalog
-        .active_version(DOCUMENTS)
-        .map(|it| collections(&it.manifest, catalog.contract_of(it)))
-        .unwrap_or_default();
-    let after = collections(manifest, contract);
-    let is_dropped = |(rules, _): &Definition<'_>| rules.is_some_and(|it| json::member(it, "/dropped").is_some());
-    let actions = before
-        .keys()
-        .chain(after.keys())
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .filter_map(|name| {
-            let action = match (before.get(name), after.get(name)) {
-                (before, after) if before == after => return None,
-                (_, Some(after)) if is_dropped(after) => "permanently drop",
-                (Some(before), None) if is_dropped(before) => "finish dropping",
-                (_, None) => "drop",
-                (None, _) => "create",
-                (Some(_), Some(_)) => "change",
-            };
-            Some(format!("{action} collection {name}"))
-        });
-    let actions = Vec::from_iter(actions.take(LISTED_MAX)).join(", ");
-    if actions.is_empty() {
-        version
-    } else {
-        format!("{version}: {actions}")
-    }
-}
-
-/// The rules and the indexes of a collection.
-type Definition<'c> = (Option<&'c [u8]>, Vec<&'c TableIndex>);
-
-fn collections<'c>(manifest: &'c Manifest, contract: Option<&'c Contract>) -> BTreeMap<&'c str, Definition<'c>> {
-    // The manifest has not been validated yet.
-    let names = manifest
-        .tables
-        .iter()
-        .take(limits::MANIFEST_ITEMS_MAX)
-        .map(|it| it.name.as_str());
-    let definition = |name: &'c str| {
-        let indexes = contract
-            .into_iter()
-            .flat_map(|it| &it.indexes)
-            .filter(|it| it.table == name);
-        (
-            name,
-            (
-                contract.and_then(|it| json::member(it.config.as_bytes(), name)),
-                indexes.collect(),
-            ),
-        )
-    };
-    names
-        .filter(|name| crate::manifest::is_name(name) && !SHARED_TABLES.contains(name))
-        .map(definition)
-        .collect()
 }
 
 impl ChangeAccess {

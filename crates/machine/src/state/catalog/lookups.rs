@@ -193,6 +193,54 @@ impl Catalog {
         self.steps.get_mut(application)?.running.as_mut()
     }
 
+    /// Returns the steps of the running change, followed by the detached ones.
+    pub fn open_steps<'c>(&'c self, application: &str) -> impl Iterator<Item = &'c RunningSteps> + use<'c> {
+        self.steps.get(application).into_iter().flat_map(|it| it.open())
+    }
+
+    pub(crate) fn open_steps_mut<'c>(
+        &'c mut self,
+        application: &str,
+    ) -> impl Iterator<Item = &'c mut RunningSteps> + use<'c> {
+        self.steps.get_mut(application).into_iter().flat_map(|it| it.open_mut())
+    }
+
+    #[must_use]
+    pub fn detached_step(&self, application: &str, table: &str) -> Option<&RunningSteps> {
+        self.steps.get(application)?.detached.get(table)
+    }
+
+    pub(crate) fn has_switched_step(&self, application: &str, store: TableId) -> bool {
+        self.open_steps(application)
+            .any(|it| it.switched && it.steps.iter().any(|step| step.store == store))
+    }
+
+    /// Returns the table that a detached step keeps in sync with the active one.
+    pub(crate) fn inactive_table(&self, application: &str, table: &str) -> Option<TableId> {
+        let running = self.detached_step(application, table)?;
+        Some(
+            running
+                .converted(if running.switched { Layout::Old } else { Layout::New })
+                .next()?
+                .1,
+        )
+    }
+
+    /// Returns the inactive table of a detached step, if the upcoming version activates it.
+    fn activated_table(&self, application: &str, table: &str) -> Option<TableId> {
+        let running = self.detached_step(application, table)?;
+        let action = if running.switched {
+            crate::StepAction::Revert
+        } else {
+            crate::StepAction::Switch
+        };
+        let (.., upgrade) = self.upcoming_change(application)?;
+        self.declared_steps(application, upgrade.to)
+            .iter()
+            .find(|it| it.name == table && it.action == Some(action))?;
+        self.inactive_table(application, table)
+    }
+
     pub(crate) fn renames_of(&self, application: &str) -> &[crate::Rename] {
         self.renames.get(application).map_or(&[], Vec::as_slice)
     }
@@ -215,7 +263,9 @@ impl Catalog {
                     .table,
             )
         });
-        moved.or_else(|| self.stepping(application).filter(|it| !it.switched)?.target(table))
+        moved
+            .or_else(|| self.stepping(application).filter(|it| !it.switched)?.target(table))
+            .or_else(|| self.activated_table(application, table))
     }
 
     /// Returns whether a running move or step fills the table.

@@ -180,11 +180,12 @@ impl Machine {
         if !indexing.expiring.is_subset(&self.catalog.expiring) {
             self.catalog_mut().expiring.extend(indexing.expiring);
         }
-        for (number, status) in indexing.steps.into_iter().flat_map(|it| it.statuses) {
+        for (store, status) in indexing.steps.into_iter().flat_map(|it| it.statuses) {
             if let Some(step) = self
                 .catalog_mut()
-                .stepping_mut(name)
-                .and_then(|it| it.steps.get_mut(number))
+                .open_steps_mut(name)
+                .flat_map(|it| &mut it.steps)
+                .find(|it| it.store == store)
             {
                 step.status = status;
             }

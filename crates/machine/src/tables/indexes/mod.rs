@@ -119,5 +119,30 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
             })
         })
     };
-    versions.chain(remaining).flat_map(version_needs).collect()
+    // The old table of a detached step keeps its indexes, so that a revert builds none.
+    let detached = catalog.steps.get(name).into_iter().flat_map(|it| it.detached.values());
+    let detached = detached
+        .filter(|it| it.switched)
+        .flat_map(|it| &it.steps)
+        .flat_map(|step| {
+            let declared = catalog
+                .contract(name, step.bound.version)
+                .into_iter()
+                .flat_map(|it| &it.indexes);
+            declared.filter_map(|spec| {
+                let (rows_of, shape) = *step.bound.old.get(&spec.table)?;
+                Some(Needed {
+                    spec,
+                    rows_of,
+                    shape,
+                    ahead: None,
+                })
+            })
+        });
+    let remaining = remaining.into_iter().flat_map(version_needs);
+    versions
+        .flat_map(version_needs)
+        .chain(detached)
+        .chain(remaining)
+        .collect()
 }

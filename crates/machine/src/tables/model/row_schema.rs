@@ -20,6 +20,14 @@ impl RowSchema {
         &self.0.0
     }
 
+    /// Describes the first part of a document that the schema does not accept.
+    #[must_use]
+    pub fn violation(&self, document: &[u8]) -> Option<String> {
+        self.parsed()
+            .violation(document)
+            .map(|it| format!("{} at {:?}", it.reason, it.pointer))
+    }
+
     pub(crate) fn parsed(&self) -> &Schema {
         self.0.1.get_or_init(|| Schema::parse(self.text().as_bytes()))
     }

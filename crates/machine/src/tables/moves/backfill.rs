@@ -106,12 +106,23 @@ impl Machine {
         let catalog = self.catalog.clone();
         let due = next_move(&catalog, name, fill.rows).filter(|due| due == fill);
         let stepping = catalog
-            .stepping(name)
+            .backfilled_steps(name)
             .filter(|_| due.is_some() && fill.number >= crate::limits::MOVES_MAX as u64);
         if let Some((tables, running)) = Tables::of(&catalog, name).zip(stepping) {
             return self.fill_steps(index, fill, (&tables, running), world);
         }
-        let moving = due.and_then(|_| catalog.moving(name));
+        self.fill_move(index, fill, due.and_then(|_| catalog.moving(name)), world)
+    }
+
+    /// `moving` is `None` if the batch is not due.
+    fn fill_move(
+        &mut self,
+        index: Index,
+        fill: &FillTable,
+        moving: Option<&RunningMoves>,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let (name, catalog) = (&fill.application, self.catalog.clone());
         let number = usize::try_from(fill.number).unwrap_or(usize::MAX);
         let one = moving.and_then(|moving| Some((moving, moving.moves.get(number)?)));
         let Some(((moving, one), tables)) = one.zip(Tables::of(&catalog, name)) else {

@@ -7,7 +7,7 @@ use super::{Contents, Store, stores};
 use crate::manifest::TableSpec;
 use crate::tables::model::moves::Side;
 use crate::tables::model::schema::declares_more;
-use crate::{Catalog, Feature, RowSchema, StoredMove, TableId, Upgrade, Version};
+use crate::{Catalog, Feature, RowSchema, TableId, Upgrade, Version};
 
 /// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
 /// drop stay in their rows. Changing this requires a new level.
@@ -121,14 +121,18 @@ pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
     }
     let moves = catalog.moving(name).map(|it| it.moves.clone()).unwrap_or_default();
     for one in moves.iter().filter(|one| one.copies_unlisted_fields()) {
-        mark_moved(catalog, upgrade, one);
+        mark_moved(catalog, upgrade, one.sides(false));
+    }
+    for step in catalog.stepping(name).map(|it| it.steps.clone()).unwrap_or_default() {
+        for sides in step.bound.counterparts() {
+            mark_moved(catalog, upgrade, sides);
+        }
     }
 }
 
 /// Protects each version's fields in the table that the other version writes.
-fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, one: &StoredMove) {
+fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, (source, target): (Side<'_>, Side<'_>)) {
     let (name, from) = (&upgrade.application, upgrade.from.unwrap_or_default());
-    let (source, target) = one.sides(false);
     let old = catalog.row_schema(name, from, source.name).cloned();
     let Some((old, new)) = old.zip(catalog.row_schema(name, upgrade.to, target.name).cloned()) else {
         return;

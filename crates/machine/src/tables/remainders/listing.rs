@@ -131,19 +131,22 @@ fn dropped(
 ) -> Result<Page, Misuse> {
     let name = &context.tables().version.manifest.application;
     let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
-    let Some((upgrade, &id)) = upgrade.and_then(|it| Some((it, it.tables_before.get(table)?))) else {
+    let before = match catalog.detached_step(name, table).filter(|it| it.switched) {
+        Some(_) => catalog.inactive_table(name, table),
+        None => upgrade.and_then(|it| it.tables_before.get(table).copied()),
+    };
+    let Some(id) = before else {
         return Ok(Page::default());
     };
-    let reshaped = stores::reshaped(catalog, upgrade).into_iter().find(|it| it.id == id);
-    let narrowed = catalog.narrowed_schemas(upgrade, table);
-    if reshaped.is_none() && narrowed.is_none() && catalog.replaced_table(name, id).is_none() {
+    let reshaped = upgrade.and_then(|it| stores::reshaped(catalog, it).into_iter().find(|it| it.id == id));
+    let narrowed = upgrade.and_then(|it| catalog.narrowed_schemas(it, table));
+    let has_step = catalog.open_steps(name).any(|it| it.name_in(Layout::Old, id).is_some());
+    if !has_step && reshaped.is_none() && narrowed.is_none() && catalog.replaced_table(name, id).is_none() {
         return Ok(Page::default());
     }
     let batch = next_rows(state, id, after, limit as u64)?;
     let mut page = page_of(&batch);
-    let has_step = catalog
-        .stepping(name)
-        .is_some_and(|it| it.name_in(Layout::Old, id).is_some());
+
     let mut converted = Default::default();
     for (key, row) in batch.rows {
         let items = match (&reshaped, &narrowed) {
@@ -162,7 +165,7 @@ fn dropped(
             key: key.clone(),
             pointer,
             value,
-            version: upgrade.from.unwrap_or_default(),
+            version: upgrade.and_then(|it| it.from).unwrap_or_default(),
             is_rewritten: false,
         }));
     }

@@ -36,7 +36,8 @@ impl Machine {
             let is_open_marker = store.is_marker() && !store.is_closed_marker();
             let is_complete = |it: &Conversion| it.done.is_some() && it.failed == 0;
             let is_migrated = store.is_foreign || catalog.is_receiving(store);
-            if is_migrated || is_open_marker || is_converting(&catalog, name, store, is_complete) {
+            let is_running = store.step().is_some() && store.reverted_step().is_none();
+            if is_running || is_migrated || is_open_marker || is_converting(&catalog, name, store, is_complete) {
                 needed.push(store);
             } else if Totals::load(state, store.id)?.records == 0 {
                 empty.push(store);
@@ -84,6 +85,16 @@ impl Machine {
                 format!("cannot purge the remainders of {name} while change {id} is open: end that change first");
             return Ok(refused("change_running", reason));
         }
+        if catalog
+            .open_steps(name)
+            .flat_map(|it| &it.steps)
+            .any(|it| purge.table.as_ref().is_none_or(|table| *table == it.bound.spec.name))
+        {
+            let reason = format!(
+                "cannot purge the remainders of {name} while a conversion is open: end it first, or name another table"
+            );
+            return Ok(refused("change_running", reason));
+        }
         let is_selected = |store: &Store| {
             purge.table.as_ref().is_none_or(|table| *table == store.table)
                 && match catalog.purpose_of(name, store) {
@@ -119,7 +130,12 @@ impl Machine {
         count: usize,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        if !self.catalog.stores(name).iter().any(|store| store.has_source(table)) {
+        if !self
+            .catalog
+            .stores(name)
+            .iter()
+            .any(|store| store.has_source(table) || store.has_reverted_step_from(table))
+        {
             return Ok(());
         }
         let mut keys = Vec::new();

@@ -69,6 +69,7 @@ pub(super) fn displacing_tables<'s>(stores: impl Iterator<Item = &'s Store>) -> 
                 .converted(Layout::Old)
                 .chain(step.converted(Layout::New).filter(|_| *is_running));
             tables.extend(converted.map(|(name, id)| (id, name.clone())));
+            tables.insert(store.id, store.table.clone());
         }
     }
     tables
@@ -245,14 +246,24 @@ pub(crate) fn close_moves(catalog: &mut Catalog, name: &str, moving: &RunningMov
 }
 
 impl Catalog {
-    /// Returns the stores of reverted versions whose values become displaced if the running moves are finalized.
+    /// Returns the stores of reverted versions whose values become displaced if the running moves and steps are finalized.
     pub fn displaced_by_moves(&self, name: &str) -> impl Iterator<Item = &Store> {
         self.stores(name).iter().filter(move |store| {
-            let mut moves = self.moving(name).into_iter().flat_map(|it| &it.moves);
-            moves.any(|one| {
-                let is_source = store.rows_of() == Some(one.from) || store.has_source(one.from);
+            let moves = self
+                .moving(name)
+                .into_iter()
+                .flat_map(|it| &it.moves)
+                .map(|it| (it.from, it.copies_unlisted_fields()));
+            let steps = self
+                .stepping(name)
+                .into_iter()
+                .flat_map(|it| it.converted(Layout::Old))
+                .map(|(_, id)| (id, true));
+            moves.chain(steps).any(|(from, copies_fields)| {
+                let is_source =
+                    store.rows_of() == Some(from) || store.has_source(from) || store.has_reverted_step_from(from);
                 let is_reverted = if store.is_marker() {
-                    !one.copies_unlisted_fields()
+                    !copies_fields
                 } else {
                     self.purpose_of(name, store) == Some(Purpose::Reverted)
                 };
@@ -284,7 +295,7 @@ impl Catalog {
                 })
             }
             Contents::Moved { target: Some(_), .. } if moving?.switched => Some(Purpose::Active),
-            Contents::Step { is_running: true, .. } if self.stepping(name)?.switched => Some(Purpose::Active),
+            Contents::Step { .. } if self.has_switched_step(name, store.id) => Some(Purpose::Active),
             Contents::Moved { .. } | Contents::Step { .. } => Some(Purpose::Reverted),
             Contents::Displaced { rows_of } => {
                 let is_running = |store: &Store| store.id == rows_of && store.target().is_some();
@@ -296,7 +307,8 @@ impl Catalog {
                     it.name_in(if it.switched { Layout::Old } else { Layout::New }, rows_of)
                         .is_some()
                 };
-                (!is_copy && !self.stepping(name).is_some_and(is_inactive)).then_some(Purpose::Displaced)
+                (!is_copy && !self.has_switched_step(name, rows_of) && !self.open_steps(name).any(is_inactive))
+                    .then_some(Purpose::Displaced)
             }
         }
     }

@@ -13,9 +13,17 @@ use crate::{
     StateRead, Stop, limits,
 };
 
+impl Catalog {
+    /// Returns the steps to which the application's next batch belongs.
+    #[must_use]
+    pub fn backfilled_steps(&self, name: &str) -> Option<&RunningSteps> {
+        self.open_steps(name).find(|it| !it.paused && !it.is_current())
+    }
+}
+
 /// Returns the next batch of at most `rows` rows, if one is due. Its number follows those of moves.
 pub(crate) fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> {
-    let running = catalog.stepping(name).filter(|it| !it.paused && !it.is_current())?;
+    let running = catalog.backfilled_steps(name)?;
     Some(FillTable {
         application: name.to_owned(),
         number: limits::MOVES_MAX as u64 + running.scan,
@@ -31,9 +39,19 @@ fn of_change(catalog: &Catalog, change: ChangeId) -> Option<&RunningSteps> {
 }
 
 pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
-    let Some(running) = of_change(catalog, change) else {
-        return Vec::new();
-    };
+    let detached = catalog.upgrade(change).into_iter().flat_map(|upgrade| {
+        let declared = catalog.declared_steps(&upgrade.application, upgrade.to).iter();
+        declared
+            .filter(|it| it.action == Some(crate::StepAction::Switch))
+            .filter_map(|it| catalog.detached_step(&upgrade.application, &it.name))
+    });
+    detached
+        .chain(of_change(catalog, change))
+        .flat_map(|running| blockers_of(running, change))
+        .collect()
+}
+
+fn blockers_of(running: &RunningSteps, change: ChangeId) -> Vec<BlockerKind> {
     let pending = running.steps.iter().map(|step| {
         let mut status = step.status.clone();
         // Until then, a group can fail because a row that it looks up has not been converted.
@@ -82,7 +100,7 @@ fn visit(
     let mut visited = 0;
     if let Some((number, _, scan)) = running.current_scan() {
         while let Some((key, _)) = batch.rows.get(visited).filter(|_| context.may_convert_more()) {
-            context.backfill_step(number, scan, key)?;
+            context.backfill_step(running.steps[number].store, scan, key)?;
             visited += 1;
         }
     } else {
@@ -93,6 +111,7 @@ fn visit(
         )?;
     }
     context.propagate_steps()?;
+    context.displace_duplicates()?;
     Ok(visited)
 }
 
@@ -143,7 +162,11 @@ impl Machine {
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
         self.commit_indexing(&fill.application, indexing, effects, world)?;
-        if let Some(((number, _, scan), running)) = scan.zip(self.catalog_mut().stepping_mut(&fill.application)) {
+        let stored = self
+            .catalog_mut()
+            .open_steps_mut(&fill.application)
+            .find(|it| it.ledger == running.ledger);
+        if let Some(((number, _, scan), running)) = scan.zip(stored) {
             if let Scan::Convert(_) = scan {
                 running.steps[number].scanned += visited as u64;
             }

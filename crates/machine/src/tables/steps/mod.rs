@@ -2,6 +2,7 @@
 //! end with the change. Each of these events updates only the catalog.
 
 mod backfill;
+pub(crate) mod detached;
 pub(crate) mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::tables::model::steps::spec::Layout;
-use crate::tables::remainders::{Contents, Store, stores};
+use crate::tables::remainders::{Contents, stores};
 use crate::{
     BoundStep, Catalog, ChangeId, RunningStep, RunningSteps, Stage, StepStatus, TableId, TableStep, TimeMs, Version,
     limits,
@@ -38,7 +39,8 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
 
 /// Records the steps of a version that is being installed or finalized.
 pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) {
-    for step in catalog.declared_steps(name, version).to_vec() {
+    let declared = catalog.declared_steps(name, version).to_vec();
+    for step in declared.into_iter().filter(|it| it.action.is_none()) {
         catalog
             .steps
             .entry(name.to_owned())
@@ -49,19 +51,30 @@ pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) 
     }
 }
 
-fn begin(catalog: &mut Catalog, name: &str, (change, since): (ChangeId, TimeMs), from: Version, to: Version) {
+fn begin(catalog: &mut Catalog, name: &str, start: (ChangeId, TimeMs), from: Version, to: Version) {
     let due: Vec<TableStep> = plan::unapplied(catalog, name, from, catalog.declared_steps(name, to))
         .cloned()
         .collect();
-    if due.is_empty() {
-        return;
+    if !due.is_empty() {
+        let running = create(catalog, name, start, (from, to), &due);
+        catalog.steps.entry(name.to_owned()).or_default().running = Some(running);
     }
+}
+
+/// Allocates the tables and the stores of steps.
+fn create(
+    catalog: &mut Catalog,
+    name: &str,
+    (change, since): (ChangeId, TimeMs),
+    (from, to): (Version, Version),
+    due: &[TableStep],
+) -> RunningSteps {
     let ledger = catalog.table_next;
     let names: BTreeSet<&String> = due.iter().flat_map(|step| step.to.keys()).collect();
     let targets: BTreeMap<&String, TableId> = names.into_iter().zip((ledger.0 + 1..).map(TableId)).collect();
     catalog.table_next = TableId(targets.values().next_back().unwrap_or(&ledger).0 + 1);
     let mut steps = Vec::new();
-    for spec in &due {
+    for spec in due {
         let bind = |layout, version| {
             let bound = spec.tables(layout).keys().chain(spec.reads.keys()).filter_map(|table| {
                 let shape = catalog
@@ -95,7 +108,7 @@ fn begin(catalog: &mut Catalog, name: &str, (change, since): (ChangeId, TimeMs),
         });
     }
     stores::add_displaced_stores(catalog, name);
-    catalog.steps.entry(name.to_owned()).or_default().running = Some(RunningSteps {
+    RunningSteps {
         change,
         steps,
         ledger,
@@ -107,7 +120,7 @@ fn begin(catalog: &mut Catalog, name: &str, (change, since): (ChangeId, TimeMs),
         approved: false,
         paused: false,
         rate: limits::CONVERSION_RATE_DEFAULT,
-    });
+    }
 }
 
 /// Returns the store of an earlier attempt at the same step, or a new one.
@@ -116,6 +129,8 @@ fn open_store(catalog: &mut Catalog, name: &str, bound: &BoundStep) -> TableId {
         let shape = |step: &BoundStep, table: &String| step.new.get(table).map(|(_, shape)| *shape);
         if let Contents::Step { step, is_running } = &mut store.contents
             && step.spec.has_layouts_of(&bound.spec)
+// All conversions of a collection have the same name, so only their programs identify them.
+&& (bound.spec.action.is_none() || step.spec.programs == bound.spec.programs)
             && step.converted(Layout::Old).eq(bound.converted(Layout::Old))
             && bound
                 .spec
@@ -150,10 +165,15 @@ fn activate(catalog: &mut Catalog, name: &str, version: Version) {
             step.bound.spec.clone_from(spec);
         }
     }
-    for step in running.steps.clone() {
+    let steps = running.steps.clone();
+    update_stores(catalog, name, steps);
+}
+
+fn update_stores(catalog: &mut Catalog, name: &str, steps: Vec<RunningStep>) {
+    for step in steps {
         if let Some(store) = stores::stores_mut(catalog, name).find(|it| it.id == step.store) {
             (store.version, store.contents) = (
-                version,
+                step.bound.version,
                 Contents::Step {
                     step: step.bound,
                     is_running: true,
@@ -163,14 +183,11 @@ fn activate(catalog: &mut Catalog, name: &str, version: Version) {
     }
 }
 
-/// Deletes the old tables if the change was finalized, and the new ones otherwise.
 fn end(catalog: &mut Catalog, name: &str) {
     let Some(running) = catalog.steps.get_mut(name).and_then(|it| it.running.take()) else {
         return;
     };
-    catalog
-        .steps
-        .retain(|_, it| it.running.is_some() || !it.applied.is_empty());
+
     let is_final = catalog
         .changes
         .get(&running.change)
@@ -184,15 +201,22 @@ fn end(catalog: &mut Catalog, name: &str) {
             .map(|table| (table.clone(), step.bound.version));
         catalog.moves.entry(name.to_owned()).or_default().first.extend(names);
     }
+    delete(catalog, name, &running, is_final);
+}
+
+/// Deletes the old tables of finalized steps, or the new tables of reverted ones.
+fn delete(catalog: &mut Catalog, name: &str, running: &RunningSteps, is_final: bool) {
+    catalog
+        .steps
+        .retain(|_, it| it.open().next().is_some() || !it.applied.is_empty());
     let tables = running.converted(if is_final { Layout::Old } else { Layout::New });
     let deleted: BTreeSet<TableId> = tables.map(|(_, id)| id).chain([running.ledger]).collect();
-    let is_own = |store: &Store| running.steps.iter().any(|it| it.store == store.id);
+    let is_own = |id| running.steps.iter().any(|it| it.store == id);
     stores::discard(catalog, name, &|store| {
-        store
-            .rows_of()
-            .map_or(is_final && is_own(store), |id| deleted.contains(&id))
+        let id = store.rows_of().unwrap_or(store.id);
+        deleted.contains(&id) || is_final && is_own(id)
     });
-    for store in stores::stores_mut(catalog, name) {
+    for store in stores::stores_mut(catalog, name).filter(|it| is_own(it.id)) {
         if let Contents::Step { is_running, .. } = &mut store.contents {
             *is_running = false;
         }

@@ -13,7 +13,9 @@ pub(crate) fn unapplied<'s>(
     declared: &'s [TableStep],
 ) -> impl Iterator<Item = &'s TableStep> + use<'s> {
     let applied = catalog.applied_steps(name, from);
-    declared.iter().filter(move |step| !applied.contains_key(&step.name))
+    declared
+        .iter()
+        .filter(move |step| step.action.is_none() && !applied.contains_key(&step.name))
 }
 
 /// Returns the steps that a plan would run. An installation runs none, because it has no rows.
@@ -43,23 +45,25 @@ impl Catalog {
         let declared = self
             .declared_steps(name, version)
             .iter()
+            .filter(|it| it.action.is_none())
             .map(|step| (step.name.clone(), version));
         declared
             .chain(self.steps.get(name).into_iter().flat_map(|it| it.applied.clone()))
             .collect()
     }
 
-    /// Returns whether the application's open change runs steps, or will do so.
+    /// Returns whether the application runs steps, or its open change will do so.
     #[must_use]
     pub fn has_open_steps(&self, name: &str) -> bool {
         let versions = self
             .running_change(name)
             .and_then(|(.., upgrade)| Some((upgrade.from?, upgrade.to)));
-        versions.is_some_and(|(from, to)| {
-            unapplied(self, name, from, self.declared_steps(name, to))
-                .next()
-                .is_some()
-        })
+        self.open_steps(name).next().is_some()
+            || versions.is_some_and(|(from, to)| {
+                unapplied(self, name, from, self.declared_steps(name, to))
+                    .next()
+                    .is_some()
+            })
     }
 }
 
@@ -86,6 +90,15 @@ pub(crate) fn check(
             refused("rows_unmoved", format!("step {} cannot run: {reason}", step.name)),
         ))
     };
+    if let Some((step, reason)) = super::detached::conflict(catalog, plan, safeguards) {
+        return Err((
+            "/steps".to_owned(),
+            refused(
+                "rows_unmoved",
+                format!("the plan conflicts with the conversion of {step}: {reason}"),
+            ),
+        ));
+    }
     if safeguards.replace {
         let mut running = catalog
             .stepping(name)
@@ -103,8 +116,6 @@ pub(crate) fn check(
             .or(due.first().copied())
             .map_or(Ok(()), |step| refuse(step, reason));
     }
-    let is_migrating = catalog.journals.get(name).is_some_and(|it| !it.readers.is_empty())
-        || catalog.migrations().any(|(.., it)| it.plan.application == *name);
     let moved = moves::performed(catalog, plan, safeguards);
     for (position, step) in due.iter().enumerate() {
         let Some(before) = catalog.active_version(name).map(|it| &it.manifest) else {
@@ -113,11 +124,8 @@ pub(crate) fn check(
                 "the application was removed. Reinstall its last version, and then upgrade",
             );
         };
-        if is_migrating {
-            return refuse(
-                step,
-                "a migration is copying the application. Upgrade in place before or after the migration",
-            );
+        if is_migrating(catalog, name) {
+            return refuse(step, MIGRATING);
         }
         let mut tables = step.from.keys().chain(step.to.keys());
         if let Some(table) = tables.find(|table| moved.iter().any(|one| one.from == **table || one.to == **table)) {

@@ -43,7 +43,11 @@ impl Machine {
             return Ok(());
         };
         let is_out_of_reach = match ending {
-            Some(table) => self.catalog.keeps_rows(application, table),
+            Some(table) => {
+                let mut switched = self.catalog.open_steps(application).filter(|it| it.switched);
+                self.catalog.keeps_rows(application, table)
+                    || switched.any(|it| it.name_in(Layout::Old, table).is_some())
+            }
             // The source cluster serves the application until its migration completes.
             None => self.importing_change(application).is_some(),
         };
@@ -57,10 +61,11 @@ impl Machine {
                 .stores(application)
                 .iter()
                 .any(|it| it.target() == Some(table));
-            let upcoming = self.catalog.stepping(application).filter(|it| !it.switched);
-            if is_target && self.catalog.moving(application).is_some_and(|moving| !moving.switched)
-                || upcoming.is_some_and(|it| it.name_in(Layout::New, table).is_some())
-            {
+            let is_upcoming = self
+                .catalog
+                .open_steps(application)
+                .any(|it| !it.switched && it.name_in(Layout::New, table).is_some());
+            if is_target && self.catalog.moving(application).is_some_and(|moving| !moving.switched) || is_upcoming {
                 // A restored row can expire without its source row. It is deleted after the switch.
                 return self.postpone(timer, &document, world);
             }

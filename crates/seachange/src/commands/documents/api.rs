@@ -19,7 +19,7 @@ const CHANGE_TIME: Duration = Duration::from_secs(30);
 
 /// A client for one collection.
 pub(super) struct Collection {
-    admin: Admin,
+    pub admin: Admin,
     path: String,
     /// The session of the writes, and its last sequence number.
     session: Option<(u64, u64)>,

@@ -2,6 +2,7 @@
 
 mod api;
 mod columns;
+mod convert;
 mod export;
 mod find;
 mod import;
@@ -23,6 +24,8 @@ pub enum Command {
     Show(rules::ShowArguments),
     /// Create a collection, or replace its indexes, schema, version history and expiry rules
     Rules(rules::SetArguments),
+    /// Convert a collection's documents with jq, or show, revert or finalize its conversion
+    Convert(convert::Arguments),
     /// Print one document
     Get(single::GetArguments),
     /// Create or replace one document
@@ -54,6 +57,7 @@ impl Command {
             Command::List(cluster) => rules::list(&cluster, environment).await,
             Command::Show(arguments) => arguments.run(environment).await,
             Command::Rules(arguments) => arguments.run(environment).await,
+            Command::Convert(arguments) => arguments.run(environment).await,
             Command::Get(arguments) => arguments.run(environment).await,
             Command::Put(arguments) => arguments.run(environment).await,
             Command::Patch(arguments) => arguments.run(environment).await,

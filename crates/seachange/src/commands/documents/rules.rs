@@ -43,6 +43,9 @@ pub struct SetArguments {
     /// Confirm that existing documents may expire earlier than before
     #[arg(long)]
     pub shorten_expiry: bool,
+    /// Check the rules against the documents and show what they remove, without changing anything
+    #[arg(long)]
+    pub dry_run: bool,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -105,6 +108,11 @@ impl SetArguments {
             return Err(CliError::usage("the rules are empty; nothing was done", "Use {} for no rules.").into());
         }
         let collection = Collection::for_change(&self.collection, &self.cluster, environment)?;
+        if self.dry_run {
+            let request =
+                HttpRequest::post(collection.path("/dry-run", &[]), rules).repeat(client::RetryPolicy::Freely);
+            return print_dry_run(&self.cluster, &collection.send(&request).await?);
+        }
         let response = collection.set_rules(rules, self.shorten_expiry).await?;
         print_change(&self.cluster, &response, "has the new rules")
     }
@@ -132,16 +140,72 @@ impl DropArguments {
     }
 }
 
-fn print_change(cluster: &ClusterFlags, response: &HttpResponse, outcome: &str) -> anyhow::Result<()> {
-    #[derive(Deserialize)]
-    struct Warnings {
-        #[serde(default)]
-        warnings: Vec<String>,
+/// The fields that the released `CollectionChanged` lacks.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Findings {
+    warnings: Vec<String>,
+    removes: Vec<String>,
+    expiry: Option<ExpiryCounts>,
+}
+
+#[derive(Deserialize)]
+struct ExpiryCounts {
+    shortened: u64,
+    expired: u64,
+    extended: u64,
+}
+
+impl Findings {
+    /// Prints the warnings and the removed rules to standard error.
+    pub fn report(&self, verb: &str) {
+        api::print_warnings(&self.warnings);
+        if !self.removes.is_empty() {
+            output::progress(format!("{verb}: {}", output::one_line(&self.removes.join(", "))));
+        }
     }
+}
+
+fn print_dry_run(cluster: &ClusterFlags, response: &HttpResponse) -> anyhow::Result<()> {
+    let findings: Findings = response.json()?;
+    let mut lines = Vec::from_iter(
+        findings
+            .removes
+            .iter()
+            .map(|it| format!("would remove: {}", output::one_line(it))),
+    );
+    lines.extend(
+        findings
+            .warnings
+            .iter()
+            .map(|it| format!("warning: {}", output::one_line(it))),
+    );
+    let mut has_warnings = !lines.is_empty();
+    if let Some(ExpiryCounts {
+        shortened,
+        expired,
+        extended,
+    }) = findings.expiry
+    {
+        lines.push(format!(
+            "documents that would expire earlier: {shortened} ({expired} at once); later: {extended}"
+        ));
+        has_warnings |= shortened > 0;
+    }
+    lines.push("the rules are valid; nothing was changed".to_owned());
+    cluster.print(&json::parse(&response.body)?, lines.join("\n"))?;
+    if has_warnings {
+        let remedy = "Review them before you repeat the command without --dry-run.";
+        return Err(CliError::new(crate::cli::exit::Exit::Warnings, "the change has warnings", remedy).into());
+    }
+    Ok(())
+}
+
+pub(super) fn print_change(cluster: &ClusterFlags, response: &HttpResponse, outcome: &str) -> anyhow::Result<()> {
     if cluster.json {
         return output::json(&json::parse(&response.body)?);
     }
-    api::print_warnings(&response.json::<Warnings>()?.warnings);
+    response.json::<Findings>()?.report("removed");
     let CollectionChanged { name, change, done } = response.json()?;
     output::line(match (done, change) {
         (true, None) => format!("collection {name} is unchanged"),

@@ -1,6 +1,7 @@
 //! The document store, used over plain HTTP without any application code.
 
 mod command_line;
+mod conversions;
 mod drops;
 mod expiry;
 mod input;

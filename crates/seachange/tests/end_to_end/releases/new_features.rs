@@ -60,6 +60,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(index_elements(cluster)),
     },
     Step {
+        name: "conversion",
+        features: &[Feature::Steps, Feature::AuditedCollections],
+        run: |cluster| Box::pin(convert_collection(cluster)),
+    },
+    Step {
         name: "split",
         features: &[Feature::PartialRows, Feature::AppliedSteps],
         run: |cluster| Box::pin(split(cluster)),
@@ -95,7 +100,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "migration",
-        features: &[Feature::VerifiedMigrations],
+        features: &[Feature::VerifiedMigrations, Feature::Precopy],
         run: |cluster| Box::pin(migrate(cluster)),
     },
     Step {
@@ -173,6 +178,14 @@ async fn index_elements(cluster: &mut LocalCluster) {
         program(),
         cluster,
         &["collection", "put", "tagged", "a", r#"{"tags":[1,2]}"#],
+    );
+}
+
+async fn convert_collection(cluster: &mut LocalCluster) {
+    ok(
+        program(),
+        cluster,
+        &["collection", "convert", "tagged", "--up", ".n = 1", "--down", "del(.n)"],
     );
 }
 
@@ -367,8 +380,10 @@ async fn migrate(cluster: &mut LocalCluster) {
     ok(
         program(),
         cluster,
-        &["migrate", "start", "--from", &from, "--app", "counter"],
+        &["migrate", "start", "--from", &from, "--app", "counter", "--follow"],
     );
+    ok(program(), cluster, &["migrate", "switch", "--from", &from]);
+    ok(program(), cluster, &["migrate", "finalize"]);
     source.stop().await;
     let admin = client::Admin::new(environment, client::Options::new(cluster.addresses())).unwrap();
     admin.add_journal_reader("ledger", "a1").await.unwrap();

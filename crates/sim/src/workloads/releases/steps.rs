@@ -1,7 +1,7 @@
 //! Version 2 runs a step that turns an array into child rows, shares a value, and copies a field from another table. Each
 //! command compares the tables with a model that is never converted, and then changes both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
 use host::NativeApplication;
@@ -66,6 +66,8 @@ struct Model {
     /// The name of the owner of all orders. It is 0 before the first command.
     name: u64,
     orders: BTreeMap<String, Order>,
+    /// The shared rows that version 2 has written. They return with it, even if no order has that size.
+    own_sizes: BTreeSet<u64>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -83,6 +85,12 @@ impl Model {
     fn rows(&self, version: u32) -> Rows {
         let mut rows = Rows::new();
         rows.extend((self.name > 0).then(|| (("owners", "owner".to_owned()), json!({"name": self.name}))));
+        rows.extend(
+            self.own_sizes
+                .iter()
+                .filter(|_| version == 2)
+                .map(|it| (("sizes", it.to_string()), json!(it))),
+        );
         for (id, Order { note, size, tags }) in &self.orders {
             if version == 1 {
                 rows.insert(
@@ -145,6 +153,11 @@ impl sdk::Application for Orders {
             ));
         }
         (0..4).for_each(|id| model.edit(id, self.version, context.random()));
+        if self.version == 2 {
+            let is_own =
+                |size: &u64| model.own_sizes.contains(size) || !actual.contains_key(&("sizes", size.to_string()));
+            model.own_sizes = model.orders.values().map(|it| it.size).filter(is_own).collect();
+        }
         let after = model.rows(self.version);
         for name in actual
             .keys()

@@ -187,6 +187,9 @@ pub struct StepDeclaration {
     /// A jq program that outputs a group's old rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down: Option<String>,
+    /// The effect of this version on a collection's conversion: `prepare`, `switch`, `revert` or `finalize`. Nodes set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<String>,
 }
 
 /// A command that a version accepts.

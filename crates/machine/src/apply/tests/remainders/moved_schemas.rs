@@ -5,7 +5,7 @@ use super::*;
 use crate::RowSchema;
 
 /// Gives the first table a schema of integer fields.
-fn declaring(mut layout: Layout, fields: &[&str], required: &[&str]) -> Layout {
+pub(super) fn declaring(mut layout: Layout, fields: &[&str], required: &[&str]) -> Layout {
     let properties: Value = fields.iter().map(|it| (*it, json!({"type": "integer"}))).collect();
     let schema = json!({"type": "object", "properties": properties, "required": required});
     layout.contract.row_schemas = [(layout.tables[0].name.clone(), RowSchema::new(schema.to_string()))].into();

@@ -362,7 +362,13 @@ impl<'a> CommandContext<'a> {
                 is_it && is_there && shape == Some(index.shape)
             })
         };
-        std::iter::once(tables.version).chain(tables.before).any(declares)
+        let is_revert_target = || {
+            let (name, table) = (self.application(), &index.spec.table);
+            tables.catalog.detached_step(name, table).is_some_and(|it| it.switched)
+                && tables.catalog.inactive_table(name, table) == Some(index.rows_of)
+                && index.pending_change.is_none()
+        };
+        std::iter::once(tables.version).chain(tables.before).any(declares) || is_revert_target()
     }
 
     /// Returns the refusal for a command that violates a unique index, if it does.

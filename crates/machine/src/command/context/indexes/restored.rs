@@ -18,7 +18,8 @@ impl CommandContext<'_> {
             for (key, rival) in keys.iter().zip(keys.iter().rev()) {
                 let at = RowId::new(&index.spec.table, index.rows_of, key);
                 if self.row(at.id, key)?.is_some()
-                    && self.displace_fields(at, index.shape, &index.spec.fields, rival)?
+                    && (self.displace_fields(at, index.shape, &index.spec.fields, rival)?
+                        || self.displace_step_fields(at, &index.spec.fields, rival)?)
                 {
                     if let Some(row) = self.row(at.id, key)? {
                         self.reindex_row(at.id, key, &row).map_err(Misuse::Stop)?;

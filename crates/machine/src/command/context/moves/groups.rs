@@ -58,6 +58,7 @@ impl<'a> CommandContext<'a> {
 
     /// Removes the groups of a row whose table is being deleted. Its move has copied their values.
     pub(crate) fn remove_reverted_groups(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
+        self.remove_reverted_steps(table, key)?;
         let groups = self.reverted_groups(table, key)?;
         groups
             .iter()

@@ -87,6 +87,7 @@ impl<'a> CommandContext<'a> {
         for (store, items) in self.reverted_values(from)? {
             self.displace(to, &store.table, store.version, &items)?;
         }
+        self.copy_reverted_steps(from, to)?;
         self.copy_protected_fields(from, to)
     }
 }

@@ -22,6 +22,7 @@ use crate::{Feature, Misuse, Row, TableId};
 pub(super) use conversions::RecentConversions;
 pub(super) use discards::RoundTrip;
 pub(crate) use foreign::ForeignWrite;
+pub(super) use schemas::without_violations;
 
 /// The size of the remainders and their rows above which a command fails. Changing it requires a new level.
 pub(super) const REMAINDER_BYTES_MAX: usize = 128 << 20;

@@ -109,25 +109,27 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Copies the protected fields of a move's source row to the displaced values of its target row.
+    /// Copies the protected fields of a source row to the displaced values of its target row.
     pub(super) fn copy_protected_fields(&mut self, from: RowId<'_>, to: RowId<'_>) -> Result<(), Misuse> {
         if self
             .stores()
             .iter()
             .any(|it| it.is_marker() && it.rows_of() == Some(from.id))
-            && let Some(moving) = self.tables.moving()
+            && let Some((.., upgrade)) = self.tables.catalog.running_change(self.application())
             && let Some((source, target)) = self.row(from.id, from.key)?.zip(self.row(to.id, to.key)?)
         {
             // In a split, the main part receives these fields, whichever part stores the displaced values.
-            let main = moving
-                .moves
-                .iter()
+            let main = self
+                .tables
+                .moving()
+                .into_iter()
+                .flat_map(|it| &it.moves)
                 .find(|it| it.from == from.id && it.is_main_part() && !it.is_converted);
             let (table, target) = main.map_or((to.table, &target), |it| (it.spec.to.as_str(), &source));
             let schema = self
                 .tables
                 .catalog
-                .row_schema(self.application(), moving.to, table)
+                .row_schema(self.application(), upgrade.to, table)
                 .cloned();
             self.displace_protected((from, &source), (to, target), schema.as_ref())?;
         }
@@ -212,7 +214,7 @@ impl<'a> CommandContext<'a> {
 
 /// Returns `restored` without the values that violate `schema`, and adds those to `displaced`. `converted` is the document
 /// without any restored value.
-pub(super) fn without_violations(
+pub(in crate::command::context) fn without_violations(
     schema: &RowSchema,
     converted: Bytes,
     restored: Bytes,

@@ -56,6 +56,12 @@ impl<'a> CommandContext<'a> {
         let mut shared: BTreeSet<Name> = changed
             .filter(|name| run.spec().is_shared(Layout::New, &name.0))
             .collect();
+        self.step_work()
+            .written
+            .entry(run.store.id)
+            .or_default()
+            .own
+            .extend(shared.clone());
         let mut updates = Vec::new();
         for (id, changed) in &groups {
             let old_id = self.unlink(run, id, &mut shared)?;
@@ -77,17 +83,46 @@ impl<'a> CommandContext<'a> {
             }
         }
         for update in updates.into_iter().filter(|it| !it.new.is_empty()) {
-in_group(run, &update.new_id, self.write_back(run, &update))?;
-let group = update.old_id.map_or_else(|| GroupKey::new(Layout::New, &update.new_id), |id| GroupKey::new(Layout::Old, &id));
-let link = Link { new_id: Some(update.new_id.clone()), watches: update.watches, ..Link::default() };
-self.replace_link(run, &group, &Link::default(), &link)?;
-self.step_work().written.entry(run.number).or_default().groups.insert(update.new_id, (update.old, update.new));
-}
-self.step_work().written.entry(run.number).or_default().shared.append(&mut shared);
-Ok(())
-}
+            in_group(run, &update.new_id, self.write_back(run, &update))?;
+            let group = update.old_id.map_or_else(
+                || GroupKey::new(Layout::New, &update.new_id),
+                |id| GroupKey::new(Layout::Old, &id),
+            );
+            let link = Link {
+                new_id: Some(update.new_id.clone()),
+                watches: update.watches,
+                ..Link::default()
+            };
+            self.replace_link(run, &group, &Link::default(), &link)?;
+            self.step_work()
+                .written
+                .entry(run.store.id)
+                .or_default()
+                .groups
+                .insert(update.new_id, (update.old, update.new));
+        }
+        self.step_work()
+            .written
+            .entry(run.store.id)
+            .or_default()
+            .shared
+            .append(&mut shared);
+        Ok(())
+    }
 
-/// Returns the new ids of the groups for which a lookup of `down` now has another result.
+    /// Omits the reason for a failure if the caller may not read the collection, because it can quote stored values.
+    pub(super) fn redact_failure(&self, run: Run<'a>, misuse: Misuse) -> Misuse {
+        let is_hidden =
+            self.tables
+                .catalog
+                .hides_documents(self.caller.as_deref(), self.application(), &run.spec().name);
+        match misuse {
+            Misuse::Failed(_) if is_hidden => failure(run, "the details require the permission to read the collection"),
+            other => other,
+        }
+    }
+
+    /// Returns the new ids of the groups for which a lookup of `down` now has another result.
     fn dependent_groups(&mut self, run: Run<'a>, changes: &Changes) -> Result<Vec<Bytes>, Misuse> {
         let (ledger, max) = (run.ledger()?, limits::STEP_DEPENDENTS_MAX);
         let keys = changes.get(&(ledger, Shape(0))).into_iter().flat_map(BTreeMap::keys);
@@ -183,11 +218,14 @@ Ok(())
     /// Writes a group's old rows.
     fn write_back(&mut self, run: Run<'a>, update: &Update) -> Result<(), StepError> {
         let Some(old_id) = &update.old_id else {
+            for name in update.new.keys() {
+                self.copy_displaced_values(run.row_id(Layout::New, name)?, run.retained_group(&update.new_id))?;
+            }
             return Ok(());
         };
         let group = GroupKey::new(Layout::Old, old_id);
         let link = self.link_of(run, &group)?;
-        if  link.as_ref().is_some_and(|it| it.new_id.is_some()) {
+        if link.as_ref().is_some_and(|it| it.new_id.is_some()) {
             return Err(format!("another group is also converted to the old {}", describe_group(old_id)).into());
         }
         if let Some(link) = link {
@@ -224,12 +262,13 @@ Ok(())
             .try_for_each(|(name, value)| self.write_step_row(run, Layout::Old, name, Some(value), None))
     }
 
-    fn check_old_schema(&self, name: &Name, value: &Value) -> Result<(), String> {
-        let schema = self.tables.before.and_then(|it| {
-            self.tables
-                .catalog
-                .row_schema(self.application(), it.manifest.version, &name.0)
-        });
+    pub(super) fn check_old_schema(&self, name: &Name, value: &Value) -> Result<(), String> {
+        let catalog = self.tables.catalog;
+        let upgrade = catalog
+            .running_change(self.application())
+            .map(|(.., it)| it)
+            .filter(|it| !it.finalize);
+        let schema = upgrade.and_then(|it| catalog.row_schema(self.application(), it.from?, &name.0));
         match schema.and_then(|it| it.parsed().violation(&value.document)) {
             Some(it) => Err(format!(
                 "the previous version cannot read {}: {} at {:?}",

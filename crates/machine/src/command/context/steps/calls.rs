@@ -37,7 +37,15 @@ impl<'a> CommandContext<'a> {
         if rows.is_empty() {
             return Ok(Rows::new());
         }
-        let program = run.spec().jq_programs().find(|(name, _)| *name == layout.function());
+        let declared = self
+            .tables
+            .catalog
+            .declared_steps(self.application(), self.code_version(run));
+        let spec = declared
+            .iter()
+            .find(|it| it.name == run.spec().name)
+            .unwrap_or(run.spec());
+        let program = spec.jq_programs().find(|(name, _)| *name == layout.function());
         let mut convert = || loop {
             let input = messages::input(id, rows, program.map(|_| &lookups.results))?;
             self.step_work().cost += CALL_COST + input.len();
@@ -62,10 +70,18 @@ impl<'a> CommandContext<'a> {
         })
     }
 
+    /// Returns the version whose functions run. The rehearsal of a replacement uses the replacement's.
+    fn code_version(&self, run: Run<'a>) -> crate::Version {
+        run.running
+            .and(self.tables.candidate)
+            .filter(|_| run.spec().action.is_none())
+            .map_or(run.bound.version, |it| it.manifest.version)
+    }
+
     fn call_program(&mut self, run: Run<'a>, program: &str, input: &[u8]) -> Result<Returned, StepError> {
         let transform = self
             .tables
-            .contract_of(run.bound.version)
+            .contract_of(self.code_version(run))
             .and_then(|it| self.tables.catalog.transform_of(it));
         match crate::transform(transform.ok_or_else(missing_code)?, self.converter, program, input) {
             Ok(output) => Ok(messages::requested_row(&output).map_or(Returned::Output(output), Returned::Request)),
@@ -81,7 +97,10 @@ impl<'a> CommandContext<'a> {
         payload: &[u8],
         lookups: &mut Lookups<'_>,
     ) -> Result<Returned, StepError> {
-        let version = self.tables.other_version(run.bound.version).ok_or_else(missing_code)?;
+        let version = self
+            .tables
+            .other_version(self.code_version(run))
+            .ok_or_else(missing_code)?;
         // This is not a valid name for a declared query, so clients cannot run it.
         let query = &format!("{}/{}", run.spec().name, layout.function());
         // The placeholder has no size, so nothing leaks.

@@ -20,37 +20,59 @@ pub(super) struct Written {
     /// The old and the new rows, by new id.
     pub groups: BTreeMap<Bytes, (Rows, Rows)>,
     pub shared: BTreeSet<Name>,
+    /// The shared rows that the command has written itself.
+    pub own: BTreeSet<Name>,
 }
 
 impl<'a> CommandContext<'a> {
     pub(super) fn capture_written(&mut self) -> Result<(), Misuse> {
         for run in self.step_runs().filter(|it| it.running.is_some()) {
-            let Written { groups, mut shared } = self.step_work().written.remove(&run.number).unwrap_or_default();
+            let Written {
+                groups,
+                mut shared,
+                own,
+            } = self.step_work().written.remove(&run.store.id).unwrap_or_default();
             for (new_id, (old, new)) in groups {
                 shared.extend(self.capture(run, &new_id, &old, new)?);
             }
-            shared.iter().try_for_each(|name| self.capture_shared(run, name))?;
+            shared
+                .iter()
+                .try_for_each(|name| self.capture_shared(run, name, own.contains(name)))?;
         }
         Ok(())
     }
 
     /// Stores the claims and the remainder of a group. Returns the claimed rows.
-    fn capture(&mut self, run: Run<'a>, new_id: &Bytes, old: &Rows, mut actual: Rows) -> Result<BTreeSet<Name>, Misuse> {
+    fn capture(
+        &mut self,
+        run: Run<'a>,
+        new_id: &Bytes,
+        old: &Rows,
+        mut actual: Rows,
+    ) -> Result<BTreeSet<Name>, Misuse> {
         let Some((group, before)) = self.owner_of(run, new_id)? else {
             return Ok(BTreeSet::new());
         };
         let (old_id, mut link) = (group.id_in(Layout::Old), before.clone());
-        let mut lookups = Lookups { own_key: old_id.as_ref().map(|old| (old, new_id)), ..Lookups::default() };
+        let mut lookups = Lookups {
+            own_key: old_id.as_ref().map(|old| (old, new_id)),
+            ..Lookups::default()
+        };
         let derived = match &old_id {
             Some(id) => outcome(self.convert_group(run, Layout::Old, id, old, &mut lookups))?.ok(),
             None => None,
         };
-        for (name, value) in derived.iter().flatten().filter(|(name, _)| run.spec().is_shared(Layout::New, &name.0)) {
+        for (name, value) in derived
+            .iter()
+            .flatten()
+            .filter(|(name, _)| run.spec().is_shared(Layout::New, &name.0))
+        {
             if self.step_value(run, Layout::New, name)?.is_some() && !self.is_contested(run, name, value)? {
                 self.count_claim(run, name, Some(value))?;
                 link.claims.insert(name.clone());
                 // A deletion of the shared row must reach this remainder, even if `down` does not read that row.
-                link.watches.insert(watch(Layout::New, run.table(Layout::New, &name.0)?.0, &name.1));
+                link.watches
+                    .insert(watch(Layout::New, run.table(Layout::New, &name.0)?.0, &name.1));
                 actual.insert(name.clone(), value.clone());
             }
         }

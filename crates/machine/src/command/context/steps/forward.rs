@@ -51,7 +51,7 @@ impl<'a> CommandContext<'a> {
             if is_converting {
                 self.step_work()
                     .pending
-                    .insert((run.number, GroupKey::new(Layout::Old, &id).0));
+                    .insert((run.store.id, GroupKey::new(Layout::Old, &id).0));
             }
         }
         Ok(())
@@ -81,6 +81,9 @@ impl<'a> CommandContext<'a> {
             self.derive_shared(run, name, None, None)?;
         }
         self.copy_group_values(run, Layout::Old, &derived.old, &derived.new)?;
+        if let Some((id, holder)) = group.id_in(Layout::New).zip(derived.new.keys().next()) {
+            self.copy_displaced_values(run.retained_group(&id), run.row_id(Layout::New, holder)?)?;
+        }
         if problem.is_none() {
             problem = match outcome(self.check_way_back(run, &derived, &mut link))? {
                 Ok(removed) => removed.map(|name| {
@@ -170,7 +173,8 @@ impl<'a> CommandContext<'a> {
             converted => converted?,
         };
         let mut displaced = Vec::new();
-        let new = remainder.apply(&converted, &mut displaced);
+        let mut new = remainder.apply(&converted, &mut displaced);
+        displaced.extend(self.remove_violations(run, id, remainder, &converted, &mut new)?);
         self.displace_from_group(run, Layout::Old, old.keys().next(), displaced)?;
         Ok((old, new))
     }
@@ -207,6 +211,9 @@ impl<'a> CommandContext<'a> {
                 derived.old.keys().next(),
                 StepRemainder::between(&rows, None).items(),
             )?;
+            if let Some(holder) = derived.old.keys().next() {
+                self.copy_displaced_values(run.retained_group(&id), run.row_id(Layout::Old, holder)?)?;
+            }
             self.put_remainder(run, &StepRemainder::key_of(&rival), &StepRemainder::default())?;
             self.convert_forward(run, &rival)?;
         }
@@ -225,6 +232,16 @@ impl<'a> CommandContext<'a> {
         );
         link.watches.append(&mut lookups.watches);
         let back = back?;
+        if let Some(reason) = back
+            .iter()
+            .find_map(|(name, value)| self.check_old_schema(name, value).err())
+            && derived
+                .old
+                .iter()
+                .all(|(name, value)| self.check_old_schema(name, value).is_ok())
+        {
+            return Err(format!("after `down`, {reason}").into());
+        }
         if let Some((id, other)) =
             group_of(run.spec(), Layout::Old, &derived.old)?.zip(group_of(run.spec(), Layout::Old, &back)?)
             && id != other
@@ -259,6 +276,6 @@ impl<'a> CommandContext<'a> {
             it.spec().may_look_up(Layout::New, &name.0) && it.visible(&name.0, before) != it.visible(&name.0, after)
         };
         let row = watch(Layout::New, run.table(Layout::New, &name.0)?.0, &name.1);
-        self.notify_steps(row, |it| has_left && it.number == run.number || is_visible(it))
+        self.notify_steps(row, |it| has_left && it.store.id == run.store.id || is_visible(it))
     }
 }

@@ -55,6 +55,11 @@ impl Run<'_> {
             .is_some_and(Grouping::is_indexed)
     }
 
+    /// Returns the location of the displaced values of a group that has no old rows.
+    pub(super) fn retained_group(self, new_id: &[u8]) -> RowId<'_> {
+        RowId::new("", self.store.id, new_id)
+    }
+
     pub(super) fn row_id(self, layout: Layout, name: &Name) -> Result<RowId<'_>, Misuse> {
         Ok(RowId::new(&name.0, self.table(layout, &name.0)?.0, &name.1))
     }
@@ -100,6 +105,9 @@ impl<'a> CommandContext<'a> {
             {
                 let prefix = [id, separator.as_bytes()].concat();
                 let found = self.with_prefix(run.table(layout, table)?.0, &prefix, &[], limit)?;
+                if found.iter().map(|(_, document)| document.len()).sum::<usize>() >= limits::SCAN_BYTES_MAX {
+                    return Err(oversized().into());
+                }
                 known.extend(
                     found
                         .into_iter()

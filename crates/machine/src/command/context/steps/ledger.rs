@@ -1,5 +1,7 @@
 //! Access to the ledger of the running steps.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::Run;
@@ -11,7 +13,8 @@ use crate::tables::model::steps::spec::Layout;
 use crate::{Misuse, Row, StepStatus, TableId, limits};
 
 impl<'a> CommandContext<'a> {
-    /// Returns up to `limit` rows whose keys have a prefix, without that prefix, starting at the suffix `from`.
+    /// Returns up to `limit` rows whose keys have a prefix, without that prefix, starting at the suffix `from`. The result
+    /// may be incomplete if its documents reach [`limits::SCAN_BYTES_MAX`].
     pub(super) fn with_prefix(
         &self,
         table: TableId,
@@ -21,7 +24,22 @@ impl<'a> CommandContext<'a> {
     ) -> Result<Vec<(Bytes, Bytes)>, Misuse> {
         let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
         let end = last.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
-        let (rows, _) = self.merged(table, &[prefix, from].concat(), end.as_deref(), limit, false)?;
+        let (start, writes) = ([prefix, from].concat(), &self.effects.writes);
+        let (mut rows, mut bytes) = (BTreeMap::new(), 0);
+        self.state.scan(table, &start, end.as_deref(), false, &mut |key, row| {
+            if writes.get(table, key).is_none() {
+                bytes += row.document.len();
+                rows.insert(Bytes::copy_from_slice(key), row.clone());
+            }
+            rows.len() < limit && bytes < limits::SCAN_BYTES_MAX
+        })?;
+        let own = writes
+            .from(table, &start)
+            .take_while(|(key, _)| key.starts_with(prefix));
+        rows.extend(
+            own.filter_map(|(key, row)| Some((Bytes::copy_from_slice(key), row.clone()?)))
+                .take(limit),
+        );
         Ok(rows
             .into_iter()
             .take(limit)
@@ -157,7 +175,7 @@ impl<'a> CommandContext<'a> {
         let mut status: StepStatus = self.ledger_get(run, &key)?.unwrap_or_default();
         update(&mut status);
         self.ledger_put(run, &key, Some(&status))?;
-        self.step_work().statuses.insert(run.number, status);
+        self.step_work().statuses.insert(run.store.id, status);
         Ok(())
     }
 }

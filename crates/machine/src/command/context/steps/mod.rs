@@ -4,13 +4,14 @@
 mod backward;
 mod calls;
 mod capture;
+mod conflicts;
 mod forward;
 mod groups;
 mod ledger;
 mod lookups;
 mod queue;
 mod remainders;
-mod shared;
+mod shared_rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,14 +37,14 @@ struct Previous {
 #[derive(Debug, Default)]
 pub(crate) struct StepWork {
     changes: Changes,
-    /// The keys of the groups to convert forward, each with its step's position.
-    pending: BTreeSet<(usize, Bytes)>,
-    /// The writes of the new version, by their step's position.
-written: BTreeMap<usize, capture::Written>,
-/// The work done so far: the bytes that the functions have read and returned, plus a constant for each call.
+    /// The keys of the groups to convert forward, each with its step's store.
+    pending: BTreeSet<(TableId, Bytes)>,
+    /// The writes of the new version, by their step's store.
+    written: BTreeMap<TableId, capture::Written>,
+    /// The work done so far: the bytes that the functions have read and returned, plus a constant for each call.
     cost: usize,
     /// The statuses to copy to the catalog.
-    pub(crate) statuses: BTreeMap<usize, StepStatus>,
+    pub(crate) statuses: BTreeMap<TableId, StepStatus>,
 }
 
 /// The reason why a group was not converted.
@@ -123,20 +124,27 @@ impl<'a> Run<'a> {
 impl<'a> CommandContext<'a> {
     /// Returns the running steps in order, followed by the reverted ones.
     fn step_runs(&self) -> impl Iterator<Item = Run<'a>> + use<'a> {
-        let (stores, running) = (self.stores(), self.tables.catalog.stepping(self.application()));
-        let steps = running
-            .into_iter()
-            .flat_map(|it| &it.steps)
-            .enumerate()
-            .filter_map(move |(number, step)| {
-                let store = stores.iter().find(|it| it.id == step.store)?;
-                Some(Run {
-                    bound: &step.bound,
-                    store,
-                    running,
-                    number,
-                })
-            });
+        let (stores, open) = (self.stores(), self.tables.catalog.open_steps(self.application()));
+        let writer = self
+            .tables
+            .candidate
+            .is_none()
+            .then_some(self.tables.version.manifest.version);
+        let steps = open.flat_map(|running| running.steps.iter().enumerate().map(move |step| (running, step)));
+        let steps = steps.filter_map(move |(running, (number, step))| {
+            let store = stores.iter().find(|it| it.id == step.store)?;
+            // An automatic revert runs the previous version before it updates the catalog.
+            let is_reverting = running.switched
+                && step.bound.spec.action.is_none()
+                && writer.is_some_and(|it| it != step.bound.version);
+            let running = Some(running).filter(|_| !is_reverting);
+            Some(Run {
+                bound: &step.bound,
+                store,
+                running,
+                number,
+            })
+        });
         steps.chain(stores.iter().filter_map(|store| {
             Some(Run {
                 bound: store.reverted_step()?,
@@ -147,18 +155,23 @@ impl<'a> CommandContext<'a> {
         }))
     }
 
+    fn step_run(&self, store: TableId) -> Option<Run<'a>> {
+        self.step_runs().find(|it| it.store.id == store)
+    }
+
     fn step_work(&mut self) -> &mut StepWork {
         self.indexing.get_or_insert_default().steps.get_or_insert_default()
     }
 
-    /// Returns the layout that the command writes. Returns `None` for a trial run of the previous version.
-    fn written_layout(&self, run: Run<'_>) -> Option<Layout> {
-        match run.running {
-            Some(_) if self.tables.candidate.is_some() || self.tables.version.manifest.version == run.bound.version => {
-                Some(Layout::New)
-            }
-            Some(running) if running.switched => None,
-            Some(_) | None => Some(Layout::Old),
+    fn written_layout(&self, run: Run<'_>) -> Layout {
+        let is_new = run
+            .bound
+            .converted(Layout::New)
+            .all(|(name, id)| self.tables.id(name) == Some(id));
+        if is_new && run.running.is_some() {
+            Layout::New
+        } else {
+            Layout::Old
         }
     }
 
@@ -167,11 +180,11 @@ impl<'a> CommandContext<'a> {
     pub(super) fn record_for_steps(&mut self, table: TableId, key: &[u8], is_deleted: bool) -> Result<(), Misuse> {
         for run in self.step_runs() {
             let layouts: &[Layout] = match (self.written_layout(run), run.running) {
-                (Some(Layout::New), _) => &[Layout::New],
-                (Some(Layout::Old), Some(running)) if running.name_in(Layout::New, table).is_none() => {
+                (Layout::New, _) => &[Layout::New],
+                (Layout::Old, Some(running)) if running.name_in(Layout::New, table).is_none() => {
                     &[Layout::Old, Layout::New]
                 }
-                (Some(Layout::Old), None) => &[Layout::Old],
+                (Layout::Old, None) => &[Layout::Old],
                 _ => &[],
             };
             for layout in layouts {
@@ -216,14 +229,15 @@ impl<'a> CommandContext<'a> {
             let changes = std::mem::take(&mut self.step_work().changes);
             for run in self.step_runs() {
                 match self.written_layout(run) {
-                    Some(Layout::Old) => self.observe_old_writes(run, &changes)?,
-                    Some(Layout::New) => self.convert_new_writes(run, &changes)?,
-                    None => {}
+                    Layout::Old => self.observe_old_writes(run, &changes)?,
+                    Layout::New => self
+                        .convert_new_writes(run, &changes)
+                        .map_err(|it| self.redact_failure(run, it))?,
                 }
             }
         }
         self.capture_written()?;
-self.convert_pending()?;
+        self.convert_pending()?;
         self.index_writes(false)?;
         self.effects.bytes = own;
         Ok(())

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::Run;
 use crate::Misuse;
 use crate::command::context::CommandContext;
+use crate::command::context::remainders::REMAINDER_BYTES_MAX;
 use crate::tables::model::steps::Scan;
 use crate::tables::model::steps::ledger::{GroupKey, Kind, QUEUED_GROUP, QUEUED_WATCH};
 use crate::tables::model::steps::spec::Layout;
@@ -24,7 +25,7 @@ impl<'a> CommandContext<'a> {
         }
         self.step_work()
             .pending
-            .extend(groups.into_iter().map(|group| (run.number, group.0)));
+            .extend(groups.into_iter().map(|group| (run.store.id, group.0)));
         Ok(())
     }
 
@@ -45,12 +46,12 @@ impl<'a> CommandContext<'a> {
 
     /// Returns whether a command or a batch may start another conversion.
     pub(crate) fn may_convert_more(&mut self) -> bool {
-        self.step_work().cost < COST_MAX
+        self.step_work().cost < COST_MAX && self.effects.remainder_bytes < REMAINDER_BYTES_MAX / 4
     }
 
     pub(super) fn convert_pending(&mut self) -> Result<(), Misuse> {
-        while let Some((number, group)) = self.step_work().pending.pop_first() {
-            match self.step_runs().nth(number) {
+        while let Some((store, group)) = self.step_work().pending.pop_first() {
+            match self.step_run(store) {
                 Some(run) if self.may_convert_more() => self.convert_forward(run, &GroupKey(group))?,
                 Some(run) => self.set_task(run, QUEUED_GROUP, &group, Some(Bytes::new()))?,
                 None => {}
@@ -60,8 +61,8 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Processes one row of a backfill's scan.
-    pub(crate) fn backfill_step(&mut self, number: usize, scan: Scan<'_>, key: &Bytes) -> Result<(), Misuse> {
-        let Some(run) = self.step_runs().nth(number) else {
+    pub(crate) fn backfill_step(&mut self, store: crate::TableId, scan: Scan<'_>, key: &Bytes) -> Result<(), Misuse> {
+        let Some(run) = self.step_run(store) else {
             return Ok(());
         };
         let (Scan::Index(table) | Scan::Convert(table)) = scan else {
@@ -110,7 +111,7 @@ impl<'a> CommandContext<'a> {
                 limit -= groups.len().max(1);
                 self.step_work()
                     .pending
-                    .extend(groups.into_iter().map(|group| (run.number, group.0)));
+                    .extend(groups.into_iter().map(|group| (run.store.id, group.0)));
             }
         }
         Ok(())

@@ -47,6 +47,11 @@ impl<'a> CommandContext<'a> {
                 self.update_pinned(run, name, |it| it.pins = it.pins.saturating_add_signed(change))?;
             }
         }
+        if after.is_empty()
+            && let Some(new_id) = GroupKey(Bytes::copy_from_slice(&key[1..])).id_in(Layout::New)
+        {
+            self.delete_displaced(run.store.id, &new_id)?;
+        }
         if before.next_expiry() != after.next_expiry() {
             let owner = owner_of_rows(self.application(), run.store.id);
             self.put_timer(&owner, key, after.next_expiry().map(|at| (at, &[][..])))?;
@@ -150,9 +155,10 @@ impl<'a> CommandContext<'a> {
         group: &Transition,
     ) -> Result<StepRemainder, Misuse> {
         // The new version may since have created a row that it found missing.
-let is_miss = |name: &Name| pins.get(name).is_some_and(|pin| pin.value.is_none());
-let [earlier, pins] = [&known.pins, pins].map(|all| Pins::from_iter(all.clone().into_iter().filter(|(name, _)| !is_miss(name))));
-let (base, mut lookups) = (known.anchor.as_ref().unwrap_or(&group.before), Lookups::pinned(&pins));
+        let is_miss = |name: &Name| pins.get(name).is_some_and(|pin| pin.value.is_none());
+        let [earlier, pins] =
+            [&known.pins, pins].map(|all| Pins::from_iter(all.clone().into_iter().filter(|(name, _)| !is_miss(name))));
+        let (base, mut lookups) = (known.anchor.as_ref().unwrap_or(&group.before), Lookups::pinned(&pins));
         let mut up = |rows, lookups: &mut Lookups<'_>| {
             outcome(self.convert_group(run, Layout::Old, id, rows, lookups)).map(Result::ok)
         };
@@ -165,7 +171,9 @@ let (base, mut lookups) = (known.anchor.as_ref().unwrap_or(&group.before), Looku
         let mut merge = Merge::default();
         if let Some(mut before) = up(base, &mut Lookups::pinned(&known.pins))? {
             merge.rows = known.apply(&before, &mut merge.displaced);
-if earlier.len() < known.pins.len() { before = up(base, &mut Lookups::pinned(&earlier))?.unwrap_or(before); }
+            if earlier.len() < known.pins.len() {
+                before = up(base, &mut Lookups::pinned(&earlier))?.unwrap_or(before);
+            }
             // If `up` skips a row with a dangling reference, its result does not show a write to that row.
             if known.pins.values().any(|pin| pin.value.is_none()) && *base != group.after {
                 let skipped: Rows = merge

@@ -138,6 +138,11 @@ impl Store {
             .filter(|_| matches!(self.contents, Contents::Step { is_running: false, .. }))
     }
 
+    pub(crate) fn has_reverted_step_from(&self, table: TableId) -> bool {
+        self.reverted_step()
+            .is_some_and(|it| it.converted(super::steps::spec::Layout::Old).any(|(_, id)| id == table))
+    }
+
     /// Returns the table that was split, if this is the store of its main part.
     #[must_use]
     pub fn split_table(&self) -> Option<&str> {

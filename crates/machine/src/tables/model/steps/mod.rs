@@ -12,6 +12,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use self::spec::{Layout, TableStep};
+use crate::tables::model::moves::Side;
 use crate::{ChangeId, Shape, TableId, TimeMs, Version, record};
 
 /// A row's table and key.
@@ -37,15 +38,31 @@ pub struct Steps {
     /// The steps of finalized versions, each with the first version that declared it.
     pub applied: BTreeMap<String, Version>,
     pub running: Option<RunningSteps>,
+    /// The steps that outlast their changes, by table. Each value has one step.
+    pub detached: BTreeMap<String, RunningSteps>,
 }
-record!(Steps { applied, running });
+record!(Steps {
+    applied,
+    running,
+    detached
+});
+
+impl Steps {
+    pub(crate) fn open(&self) -> impl Iterator<Item = &RunningSteps> {
+        self.running.iter().chain(self.detached.values())
+    }
+
+    pub(crate) fn open_mut(&mut self) -> impl Iterator<Item = &mut RunningSteps> {
+        self.running.iter_mut().chain(self.detached.values_mut())
+    }
+}
 
 /// A step with the tables and the code that it runs on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundStep {
     pub spec: TableStep,
     /// The version that has the functions.
-    pub(crate) version: Version,
+    pub version: Version,
     /// The tables of the old layout that the step converts or looks up.
     pub(crate) old: BTreeMap<String, (TableId, Shape)>,
     /// The same for the new layout.
@@ -64,6 +81,22 @@ impl BoundStep {
             Layout::Old => &self.old,
             Layout::New => &self.new,
         }
+    }
+
+    /// Returns the old and new tables between which the functions may copy whole documents: those with the same name, and
+    /// those that only one layout has.
+    pub(crate) fn counterparts(&self) -> impl Iterator<Item = (Side<'_>, Side<'_>)> {
+        let sides = move |layout| {
+            self.converted(layout).map(move |(name, id)| Side {
+                name,
+                id,
+                shape: self.bindings(layout)[name].1,
+            })
+        };
+        let pairs = sides(Layout::Old).flat_map(move |old| sides(Layout::New).map(move |new| (old, new)));
+        pairs.filter(|(old, new)| {
+            old.name == new.name || !(self.spec.to.contains_key(old.name) || self.spec.from.contains_key(new.name))
+        })
     }
 
     /// Returns the tables that the step converts.
@@ -181,7 +214,8 @@ impl RunningSteps {
     }
 
     /// Returns whether the new tables reflect every old row.
-    pub(crate) fn is_current(&self) -> bool {
+    #[must_use]
+    pub fn is_current(&self) -> bool {
         self.done.is_some() && self.steps.iter().all(|it| it.status.queued == 0)
     }
 

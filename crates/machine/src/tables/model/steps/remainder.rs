@@ -154,6 +154,19 @@ impl StepRemainder {
             .collect()
     }
 
+    /// Removes and returns the values of a row that overlap any of `fields`.
+    pub(crate) fn take_fields(&mut self, name: &Name, fields: &[String]) -> Vec<(Name, Item)> {
+        let Some(patch) = self.patches.get_mut(name) else {
+            return Vec::new();
+        };
+        let items = patch
+            .items
+            .extract_if(.., |item| fields.iter().any(|field| item.overlaps(field)));
+        let items = items.map(|item| (name.clone(), item)).collect();
+        self.patches.retain(|_, it| it.has_expiry || !it.items.is_empty());
+        items
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.patches.is_empty() && self.key.is_none() && self.pins.is_empty()
     }

@@ -24,14 +24,48 @@ pub struct TableStep {
     pub reads: BTreeMap<String, Option<Vec<String>>>,
     /// The complete jq programs for `up` and `down`, or `None` if the module has the functions.
     pub programs: Option<(String, String)>,
+    /// The effect of this version on a detached step, or `None` for a step that begins and ends with its change.
+    pub action: Option<StepAction>,
 }
 record!(TableStep {
     name,
     from,
     to,
     reads,
-    programs
+    programs,
+    action
 });
+
+/// An event in the life of a detached step. Each one takes effect at the switch of a finalized upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepAction {
+    /// Starts the backfill, in place of any earlier one.
+    Prepare,
+    Switch,
+    /// Returns to the old table, before or after the step's switch.
+    Revert,
+    Finalize,
+}
+variants!(StepAction { 1 Prepare {}, 2 Switch {}, 3 Revert {}, 4 Finalize {}, });
+
+impl StepAction {
+    pub const ALL: [StepAction; 4] = [
+        StepAction::Prepare,
+        StepAction::Switch,
+        StepAction::Revert,
+        StepAction::Finalize,
+    ];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            StepAction::Prepare => "prepare",
+            StepAction::Switch => "switch",
+            StepAction::Revert => "revert",
+            StepAction::Finalize => "finalize",
+        }
+    }
+}
 
 /// One of the two layouts of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -169,6 +203,13 @@ impl TableStep {
             return Some(format!(
                 "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
             ));
+        }
+        let own = BTreeMap::from([(self.name.clone(), Grouping::Key)]);
+        if self.action.is_some() && (self.from != own || self.to != own || !self.reads.is_empty()) {
+            return Some(
+                "a step with an action can convert only the table of its own name, by key and without lookups"
+                    .to_owned(),
+            );
         }
         if self.from.values().any(|it| *it == Grouping::Shared) {
             return Some("only a table under `to` can be shared: list this one under `reads`".to_owned());

@@ -77,6 +77,14 @@ pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Contex
                 json!({"owner": owner, "size": set.get("size")?, "tags": tags, "note": 0}),
             )]
         }
+        "copy/down" if parent["hidden"] == true => Vec::new(),
+        "copy/up" | "copy/down" | "other/up" | "other/down" => {
+            let mut document = parent.clone();
+            document.as_object_mut()?.remove("legacy");
+            vec![row("owners", id, document)]
+        }
+        "left/up" | "right/up" => vec![row(text(&rows[0]["table"]), id, json!({"new": parent["old"]}))],
+        "left/down" | "right/down" => vec![row(text(&rows[0]["table"]), id, json!({"old": parent["new"]}))],
         "carts/up" => vec![row("carts", id, json!({"tags": tags, "note": 0}))],
         "carts/down" => [vec![row("carts", id, json!({}))], split(id, parent, "lines")].concat(),
         _ => return None,

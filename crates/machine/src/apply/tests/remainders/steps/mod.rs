@@ -1,8 +1,10 @@
 //! Steps: owners get generated keys, the tags of orders become rows and their sizes are shared, and the lines of carts become
 //! an array.
 
+mod detached;
 pub(super) mod functions;
 mod property;
+mod retention;
 
 use super::*;
 use crate::limits::{STEP_DEPENDENTS_MAX, STEP_GROUP_BYTES_MAX, STEP_GROUP_ROWS_MAX, STEP_LOOKUPS_MAX, STEPS_MAX};
@@ -253,14 +255,17 @@ fn rows_without_old_layout_are_retained() {
 
 #[test]
 fn row_may_precede_its_reference() {
-let mut shop = shop();
-shop.upgrade(&layout());
-shop.put("orders", "b", json!({"owner": "bob", "name": "Robert", "set": "1"}));
-shop.put("owners", "bob", json!({"name": "Bob"}));
-shop.revert();
-shop.put("orders", "b", order("bob", 2));
-shop.upgrade(&layout());
-assert_eq!(shop.rows("orders")["b"], json!({"owner": "bob", "name": "Robert", "set": "2"}));
+    let mut shop = shop();
+    shop.upgrade(&layout());
+    shop.put("orders", "b", json!({"owner": "bob", "name": "Robert", "set": "1"}));
+    shop.put("owners", "bob", json!({"name": "Bob"}));
+    shop.revert();
+    shop.put("orders", "b", order("bob", 2));
+    shop.upgrade(&layout());
+    assert_eq!(
+        shop.rows("orders")["b"],
+        json!({"owner": "bob", "name": "Robert", "set": "2"})
+    );
 }
 
 #[test]

@@ -32,6 +32,8 @@ struct Model {
     parents: BTreeMap<(&'static str, String), Parent>,
     /// The shared rows while the new version is active.
     sets: BTreeSet<u64>,
+    /// The shared rows that the new version has created, or has retained without a reference.
+    own_sets: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -115,7 +117,8 @@ impl Model {
                 .values_mut()
                 .filter(|it| !is_new && it.owner == owner)
                 .for_each(|it| it.name = fresh);
-            self.names.insert(owner, fresh); return;
+            self.names.insert(owner, fresh);
+            return;
         }
         let created = Parent {
             owner: owner.clone(),
@@ -136,7 +139,9 @@ impl Model {
             Edit::RemoveTag => drop(parent.tags.remove(&choice.to_string())),
             _ => {}
         }
-        self.sets.extend((is_new && table == "orders").then_some(parent.size));
+        if is_new && table == "orders" && self.sets.insert(parent.size) {
+            self.own_sets.insert(parent.size);
+        }
     }
 
     /// Applies the edits, and returns the writes that have the same effect.
@@ -165,6 +170,9 @@ impl Model {
                 }
                 writes.extend(changed.into_iter().map(|it| json!([it.0, it.1, after.get(it)])));
             }
+        }
+        if self.is_new {
+            self.own_sets.extend(&self.sets - &self.used_sets());
         }
         writes.into()
     }
@@ -259,6 +267,7 @@ fn run(children: &str, actions: Vec<Action>) {
             Action::Advance if model.is_new => {
                 shop.step(Step::Revert);
                 (model.is_new, model.sets) = (false, &model.sets - &model.used_sets());
+                model.sets.extend(model.own_sets.clone());
             }
             Action::Advance if std::mem::take(&mut is_planned) => {
                 shop.step(Step::Switch);

@@ -1,5 +1,5 @@
 //! Shared rows. Before the switch, a shared row exists while a group produces it. Afterwards, it belongs to the application,
-//! and has a remainder unless `up` would produce it again.
+//! and has a remainder if the application has written it, or `up` would not produce it again.
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -116,12 +116,14 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Updates the remainder of a shared row after the switch.
-    pub(super) fn capture_shared(&mut self, run: Run<'a>, name: &Name) -> Result<(), Misuse> {
+    pub(super) fn capture_shared(&mut self, run: Run<'a>, name: &Name, is_written: bool) -> Result<(), Misuse> {
         let replaces = Some(self.claims(run, name)?)
             .filter(|it| it.count > 0)
             .map(|it| it.hash);
         let actual = self.step_value(run, Layout::New, name)?;
-        let retained = actual.filter(|it| it.expires.is_some() || Some(xxh3_128(&it.document)) != replaces);
+        // A value that only the new layout has can refer to the row, even after its last claim has ended.
+        let is_own = is_written || self.shared_remainder(run, name)?.is_some();
+        let retained = actual.filter(|it| is_own || Some(xxh3_128(&it.document)) != replaces);
         let rows = Rows::from_iter(retained.map(|it| (name.clone(), it)));
         let remainder = StepRemainder {
             replaces,
