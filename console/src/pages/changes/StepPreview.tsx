@@ -85,7 +85,9 @@ async function examineTables(change: number, signal: AbortSignal): Promise<Findi
     if (page.findings) {
       findings.tables.push(page.findings);
     }
-    findings.warnings = page.warnings;
+    if (cursor == null) {
+      findings.warnings = page.warnings;
+    }
     cursor = page.next_table;
   } while (cursor != null);
   return findings;

@@ -35,6 +35,7 @@ export function titleOf(change: Change): string {
   const { application, from, to, added = [], removed = [] } = fieldsOf(change);
   switch (kind) {
     case "application":
+      if (application === "documents" && subject.includes(" collection ")) return sentence(subject);
       return from == null ? `Install ${subject}` : `Upgrade ${application} to version ${to}`;
     case "members": {
       const step = (verb: string, names: string[]): string[] =>
