@@ -96,23 +96,12 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
         return refused("level_unknown_to_member", BlockerKind::Majority.to_string());
     }
     let from = catalog.cluster.level;
-    let had_tables = catalog.has(Feature::KeptTables);
     let had_fingerprints = catalog.has(Feature::UniqueValues);
-    let had_partial_rows = catalog.has(Feature::PartialRows);
-    let had_steps = catalog.has(Feature::AppliedSteps);
     catalog.cluster.level = level;
-    if !had_steps && catalog.has(Feature::AppliedSteps) {
-        crate::tables::moves::applied::derive(catalog);
-    }
     if !had_fingerprints && catalog.has(Feature::UniqueValues) {
         crate::tables::indexes::rescan_incomplete(catalog, time);
     }
-    if !had_partial_rows && catalog.has(Feature::PartialRows) {
-        crate::tables::moves::partial::start_search(catalog);
-    }
-    if !had_tables && catalog.has(Feature::KeptTables) {
-        catalog.find_retained_tables();
-    }
+    crate::levels_1_to_3::derive_records(catalog, from);
     for name in catalog.applications.keys().cloned().collect::<Vec<_>>() {
         crate::tables::remainders::stores::open_shapes(catalog, &name);
         crate::tables::checks::begin_missing(catalog, &name);

@@ -8,8 +8,7 @@ use crate::outcome::failure::Oversize;
 use crate::tables::model::timers::holds::{self, Scope};
 use crate::tables::model::timers::{self, TIMER_TABLE, parts};
 use crate::{
-    Catalog, Cause, DOCUMENTS, EXPIRY, Feature, Index, Misuse, MoveProgram, Row, StateError, StateRead, StoredMove,
-    TableId, TimeMs, limits,
+    Catalog, Cause, DOCUMENTS, EXPIRY, Feature, Index, Misuse, Row, StateError, StateRead, TableId, TimeMs, limits,
 };
 
 /// Returns the expiry time that a row of the timer table stores. The row begins with the time of the next deletion
@@ -86,24 +85,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Copies a row's expiry time to the corresponding row in the other table of a move that began below level 4.
-    pub(super) fn copy_expiry(
-        &mut self,
-        one: &StoredMove,
-        back: bool,
-        key: &[u8],
-        position: &[u8],
-    ) -> Result<(), Misuse> {
-        let (from, to) = one.sides(back);
-        let is_part = matches!(one.direction(back).document, Some(MoveProgram::Pick { .. }));
-        if !self.has_expiring(from.id) || (back && is_part) {
-            return Ok(());
-        }
-        let at = self.expires_at(from.id, key)?;
-        self.put_expiry(to.id, position, at)
-    }
-
-    pub(super) fn has_expiring(&self, table: TableId) -> bool {
+    pub(crate) fn has_expiring(&self, table: TableId) -> bool {
         let now = self.indexing.as_ref();
         self.tables.catalog.expiring.contains(&table) || now.is_some_and(|now| now.expiring.contains(&table))
     }
@@ -117,13 +99,13 @@ impl CommandContext<'_> {
         }
     }
 
-    pub(super) fn expires_at(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
+    pub(crate) fn expires_at(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
         let owner = timers::owner_of_rows(self.application(), table);
         let timer = self.row(TIMER_TABLE, &timers::key_of(&owner, key))?;
         Ok(timer.and_then(|timer| expiry_time(&timer.document)))
     }
 
-    pub(super) fn put_expiry(&mut self, table: TableId, key: &[u8], at: Option<TimeMs>) -> Result<(), Misuse> {
+    pub(crate) fn put_expiry(&mut self, table: TableId, key: &[u8], at: Option<TimeMs>) -> Result<(), Misuse> {
         let owner = timers::owner_of_rows(self.application(), table);
         let stamped = at.filter(|_| has_holds(self.tables.catalog, self.application()));
         let stamp = stamped.map_or_else(Vec::new, |at| holds::stamp(at.max(self.time), self.index));

@@ -27,16 +27,16 @@ fn programs_of(one: &TableMove) -> Digest {
     Digest::of(&one.forward.to_bytes())
 }
 
-fn declared_by<'c>(catalog: &'c Catalog, name: &str, version: Version) -> &'c [TableMove] {
+pub(crate) fn declared_by<'c>(catalog: &'c Catalog, name: &str, version: Version) -> &'c [TableMove] {
     catalog.contract(name, version).map_or(&[], |contract| &contract.moves)
 }
 
 /// Returns the last version that was finalized with a move into `table`. Every level records it.
-fn last_filled(catalog: &Catalog, name: &str, table: &str) -> Option<Version> {
+pub(crate) fn last_filled(catalog: &Catalog, name: &str, table: &str) -> Option<Version> {
     catalog.moves.get(name)?.first.get(table).copied()
 }
 
-fn record(
+pub(crate) fn record(
     catalog: &mut Catalog,
     name: &str,
     moves: &[TableMove],
@@ -82,29 +82,6 @@ pub(crate) fn record_revert(catalog: &mut Catalog, name: &str) {
     let declared = declared.filter(|one| running.clone().any(|it| it.has_tables_of(one) && it.since < one.since));
     let reverted: Vec<TableMove> = declared.chain(running.clone()).cloned().collect();
     record(catalog, name, &reverted, true, |_| false);
-}
-
-/// Derives the record from each application's history, when [`Feature::AppliedSteps`] is enabled.
-pub(crate) fn derive(catalog: &mut Catalog) {
-    for (name, application) in catalog.applications.clone().iter() {
-        let mut history = application.history.iter().map(|(_, version)| *version).peekable();
-        let mut last = None;
-        while let Some(version) = history.next() {
-            let previous = last.replace(version);
-            let mut moves = declared_by(catalog, name, version).to_vec();
-            let restored = history.peek().copied().filter(|next| *next < version);
-            if let Some(restored) = restored {
-                moves.retain(|one| one.since > restored);
-            } else if history.peek().is_none() && application.reversible.is_some() {
-                continue;
-            } else if catalog.archived.contains_key(name) && history.peek().is_some() {
-                // The history does not show a revert to a version that has since been archived.
-                moves.retain(|one| last_filled(catalog, name, &one.to) >= Some(one.since));
-            }
-            let has_run = |one: &TableMove| restored.is_none() && Some(one.since) > previous;
-            record(catalog, name, &moves, restored.is_some(), has_run);
-        }
-    }
 }
 
 /// An upgrade from `before` to `after`, which declares the moves `declared`.

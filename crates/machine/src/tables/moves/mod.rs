@@ -10,7 +10,6 @@ mod backfill;
 pub(crate) mod partial;
 pub(crate) mod renames;
 mod spec;
-mod untracked;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -76,15 +76,3 @@ pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<ChangeE
     let text = format!("approved: a revert may restore partial documents ({problem})");
     Some(ChangeEventKind::Text { text })
 }
-
-/// Starts a search for partial rows in the table splits that took effect before [`Feature::PartialRows`] was enabled.
-pub(crate) fn start_search(catalog: &mut Catalog) {
-    let running = catalog.moves.values_mut().filter_map(|moves| moves.running.as_mut());
-    for moving in running.filter(|moving| moving.switched) {
-        moving.approved = false;
-        for one in moving.moves.iter_mut().filter(|one| one.is_main_part()) {
-            one.reached.clear();
-            (one.scanned, one.done) = (0, None);
-        }
-    }
-}
