@@ -35,6 +35,12 @@ function findingsOf(change: Change): string[] {
     if (rows) {
       findings.push(`${rows} that the new version cannot read`);
     }
+    const step = code === "unfit_rows" && /^step (\S+) makes rows read-only/.exec(what)?.[1];
+    if (step) {
+      findings.push(
+        `Rows that commands cannot change until finalization, because step ${step} looks them up too often`,
+      );
+    }
   }
   return rehearsal?.unlike ? [] : findings;
 }

@@ -24,6 +24,10 @@ pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
         return Vec::new();
     };
     let names = |tables: &BTreeMap<String, Grouping>| Vec::from_iter(tables.keys().cloned()).join(", ");
+    let samples = |mut status: machine::StepStatus| {
+        status.omit(false, running.accepts_popular_rows);
+        status.samples
+    };
     let records = running.steps.iter().map(|step| MoveRecord {
         change: running.change.0,
         from: names(&step.bound.spec.from),
@@ -35,7 +39,7 @@ pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
         // As for a move, an approval covers only `failed`.
         clashes: step.status.failed,
         failed: step.status.removing,
-        samples: step.status.samples.clone(),
+        samples: samples(step.status.clone()),
         paused: running.paused,
         rows_per_second: running.rate,
     });

@@ -212,8 +212,15 @@ impl Sandbox {
         if let Some(blocker) = blockers.iter().find(|it| !is_removal(&it.kind)) {
             return Err(machine::translate(&blocker.kind.to_string()).to_string());
         }
-        if !blockers.is_empty() {
-            self.step(change, Step::Approve)?;
+        // Removals and popular rows need separate approvals.
+        let counts: [fn(&machine::StepStatus) -> u64; 2] = [|it| it.removing, |it| it.popular];
+        for count in counts {
+            if blockers
+                .iter()
+                .any(|it| matches!(&it.kind, BlockerKind::Step { pending } if count(&pending.status) > 0))
+            {
+                self.step(change, Step::Approve)?;
+            }
         }
         self.step(change, Step::Switch)?;
         Ok(change)

@@ -57,9 +57,8 @@ fn blockers_of(running: &RunningSteps, change: ChangeId) -> Vec<BlockerKind> {
         // Until then, a group can fail because a row that it looks up has not been converted.
         if running.done.is_none() {
             status = crate::StepStatus::default();
-        } else if running.approved {
-            status.removing = 0;
         }
+        status.omit(running.approved, running.accepts_popular_rows);
         let (spec, paused) = (&step.bound.spec, running.paused);
         PendingStep {
             change,
@@ -76,17 +75,28 @@ fn blockers_of(running: &RunningSteps, change: ChangeId) -> Vec<BlockerKind> {
 
 pub(crate) fn waits_for_approval(catalog: &Catalog, change: ChangeId) -> bool {
     of_change(catalog, change)
-        .is_some_and(|it| !it.approved && it.done.is_some() && it.steps.iter().any(|it| it.status.removing > 0))
+        .filter(|it| it.done.is_some())
+        .is_some_and(|it| {
+            has_unapproved_removals(it) || !it.accepts_popular_rows && it.steps.iter().any(|it| it.status.popular > 0)
+        })
 }
 
-/// Accepts that the steps remove rows, including those that are written later.
+fn has_unapproved_removals(running: &RunningSteps) -> bool {
+    !running.approved && running.steps.iter().any(|it| it.status.removing > 0)
+}
+
+/// Accepts that the steps remove rows, or else their popular rows. Either approval includes rows that are written later.
 pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) {
     let name = catalog
         .upgrade(change)
         .filter(|_| waits_for_approval(catalog, change))
         .map(|it| it.application.clone());
     if let Some(running) = name.and_then(|name| catalog.stepping_mut(&name)) {
-        running.approved = true;
+        if has_unapproved_removals(running) {
+            running.approved = true;
+        } else {
+            running.accepts_popular_rows = true;
+        }
     }
 }
 

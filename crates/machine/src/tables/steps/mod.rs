@@ -118,6 +118,7 @@ fn create(
         done: None,
         switched: false,
         approved: false,
+        accepts_popular_rows: catalog.upgrade(change).is_some_and(|it| it.finalize),
         paused: false,
         rate: limits::CONVERSION_RATE_DEFAULT,
     }
@@ -129,8 +130,8 @@ fn open_store(catalog: &mut Catalog, name: &str, bound: &BoundStep) -> TableId {
         let shape = |step: &BoundStep, table: &String| step.new.get(table).map(|(_, shape)| *shape);
         if let Contents::Step { step, is_running } = &mut store.contents
             && step.spec.has_layouts_of(&bound.spec)
-// All conversions of a collection have the same name, so only their programs identify them.
-&& (bound.spec.action.is_none() || step.spec.programs == bound.spec.programs)
+            // All conversions of a collection have the same name, so only their programs identify them.
+            && (bound.spec.action.is_none() || step.spec.programs == bound.spec.programs)
             && step.converted(Layout::Old).eq(bound.converted(Layout::Old))
             && bound
                 .spec

@@ -127,7 +127,7 @@ impl<'a> CommandContext<'a> {
         let (ledger, max) = (run.ledger()?, limits::STEP_DEPENDENTS_MAX);
         let keys = changes.get(&(ledger, Shape(0))).into_iter().flat_map(BTreeMap::keys);
         let mut rows: Vec<_> = keys
-            .map(|key| (watch(Layout::New, ledger, key), "a changed key".to_owned()))
+            .map(|key| (watch(Layout::Old, ledger, key), "a changed key".to_owned()))
             .collect();
         for name in self.changed_lookups(run, Layout::New, changes)? {
             rows.push((
@@ -299,7 +299,7 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Returns the values of an old row that finalizing would discard. `converted` caches the last group's way back.
+    /// Returns the values of an old row that finalizing would discard. `converted` caches the last result of `down`.
     pub(crate) fn values_only_in_old_layout(
         &mut self,
         table: TableId,

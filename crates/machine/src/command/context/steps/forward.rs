@@ -84,8 +84,9 @@ impl<'a> CommandContext<'a> {
         if let Some((id, holder)) = group.id_in(Layout::New).zip(derived.new.keys().next()) {
             self.copy_displaced_values(run.retained_group(&id), run.row_id(Layout::New, holder)?)?;
         }
+        let mut lookups = Lookups::default();
         if problem.is_none() {
-            problem = match outcome(self.check_way_back(run, &derived, &mut link))? {
+            problem = match outcome(self.check_down(run, &derived, &mut lookups))? {
                 Ok(removed) => removed.map(|name| {
                     (
                         Problem::RemovesRows,
@@ -95,6 +96,8 @@ impl<'a> CommandContext<'a> {
                 Err(reason) => Some((Problem::Failed, reason)),
             };
         }
+        link.watches.append(&mut lookups.watches);
+        self.count_dependents(run, &before, &link, &lookups)?;
         (link.new_id, link.claims, link.has_problem) =
             (derived.new_id, derived.shared.into_keys().collect(), problem.is_some());
         if before.has_problem || link.has_problem {
@@ -221,17 +224,19 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Checks that `down` leads back to the group, and records its lookups. Returns an old row that the new layout lacks.
-    fn check_way_back(&mut self, run: Run<'a>, derived: &Derived, link: &mut Link) -> Result<Option<Name>, StepError> {
-        let mut lookups = Lookups::default();
+    fn check_down(
+        &mut self,
+        run: Run<'a>,
+        derived: &Derived,
+        lookups: &mut Lookups<'_>,
+    ) -> Result<Option<Name>, StepError> {
         let back = self.convert_group(
             run,
             Layout::New,
             derived.new_id.as_deref().unwrap_or_default(),
             &derived.new,
-            &mut lookups,
-        );
-        link.watches.append(&mut lookups.watches);
-        let back = back?;
+            lookups,
+        )?;
         if let Some(reason) = back
             .iter()
             .find_map(|(name, value)| self.check_old_schema(name, value).err())

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Run;
+use super::lookups::Lookups;
 use crate::command::context::CommandContext;
 use crate::log::codec::Codec;
 use crate::state::system::decode;
-use crate::tables::model::steps::ledger::{GroupKey, Kind, Link, Problem};
+use crate::tables::model::steps::describe_row;
+use crate::tables::model::steps::ledger::{GroupKey, Kind, Link, Problem, is_of_new_row, watch};
 use crate::tables::model::steps::spec::Layout;
 use crate::{Misuse, Row, StepStatus, TableId, limits};
 
@@ -100,6 +102,43 @@ impl<'a> CommandContext<'a> {
         )
     }
 
+    /// Counts the groups that depend on each new row, and reports the rows that the new version will be unable to change.
+    /// `lookups` has the lookups of the group's `down`.
+    pub(super) fn count_dependents(
+        &mut self,
+        run: Run<'a>,
+        before: &Link,
+        after: &Link,
+        lookups: &Lookups<'_>,
+    ) -> Result<(), Misuse> {
+        for row in before
+            .watches
+            .symmetric_difference(&after.watches)
+            .filter(|it| is_of_new_row(**it))
+        {
+            let (key, is_added) = (
+                Kind::Dependents.key(run.number, &[&row.to_be_bytes()]),
+                after.watches.contains(row),
+            );
+            let earlier: u64 = self.ledger_get(run, &key)?.unwrap_or_default();
+            let count = earlier.saturating_add_signed(if is_added { 1 } else { -1 });
+            self.ledger_put(run, &key, Some(&count).filter(|it| **it > 0))?;
+            if count.min(earlier) == limits::STEP_DEPENDENTS_MAX as u64 {
+                let found = lookups.rows().find(|((table, key), _)| {
+                    run.table(Layout::New, table)
+                        .is_ok_and(|(id, _)| watch(Layout::New, id, key) == *row)
+                });
+                let description = found.map_or_else(|| "a conflicting row".to_owned(), |(name, _)| describe_row(name));
+                self.set_problem(
+                    run,
+                    &GroupKey(Bytes::copy_from_slice(&[&[u8::MAX], &row.to_be_bytes()[..]].concat())),
+                    is_added.then_some((Problem::PopularRow, format!("too many groups look up {description}"))),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns up to `limit` of the groups that depend on a row, starting at the key `from`.
     pub(super) fn watchers(
         &self,
@@ -156,16 +195,22 @@ impl<'a> CommandContext<'a> {
         let has_changed = self.put_counted(run, &key(Problem::Failed), text(Problem::Failed), |it| &mut it.failed)?
             | self.put_counted(run, &key(Problem::RemovesRows), text(Problem::RemovesRows), |it| {
                 &mut it.removing
+            })?
+            | self.put_counted(run, &key(Problem::PopularRow), text(Problem::PopularRow), |it| {
+                &mut it.popular
             })?;
         if !has_changed {
             return Ok(());
         }
-        let first = self.with_prefix(
-            run.ledger()?,
-            &Kind::Problem.key(run.number, &[]),
-            &[],
-            limits::CONVERSION_SAMPLES_MAX,
-        )?;
+        let mut first = Vec::new();
+        for kind in [Problem::Failed, Problem::RemovesRows, Problem::PopularRow] {
+            first.extend(self.with_prefix(
+                run.ledger()?,
+                &Kind::Problem.key(run.number, &[&[kind as u8]]),
+                &[],
+                limits::CONVERSION_SAMPLES_MAX,
+            )?);
+        }
         let samples = first.iter().map(|(_, text)| String::from_utf8_lossy(text).into_owned());
         self.update_status(run, |status| status.samples = samples.collect())
     }

@@ -198,7 +198,7 @@ impl<'a> CommandContext<'a> {
     fn old_key(&self, run: Run<'a>, lookups: &mut Lookups<'_>, table: &str, id: &Bytes) -> Result<Bytes, StepError> {
         let (owner, ledger) = (self.step_of_keys(run, Layout::New, table, id)?, run.ledger()?);
         let key = Kind::OldKey.key(owner.number, &[id]);
-        lookups.watches.insert(watch(Layout::New, ledger, &key));
+        lookups.watches.insert(watch(Layout::Old, ledger, &key));
         let recorded = match lookups.before.and_then(|it| it.get(&(ledger, Shape(0)))?.get(&key[..])) {
             Some(previous) => previous.value.as_ref().map(|it| it.document.clone()),
             None => self.ledger_get(run, &key)?,

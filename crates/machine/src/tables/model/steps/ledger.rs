@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     Queue = 8,
     /// The step's status, of which the catalog has a copy.
     Status = 9,
+    /// The number of groups that depend on a row of the new layout, by [`watch`].
+    Dependents = 10,
 }
 
 pub(crate) const QUEUED_GROUP: u8 = 0;
@@ -51,7 +53,11 @@ pub(crate) fn members_prefix(step: usize, layout: Layout, id: &Bytes) -> Vec<u8>
 
 /// Identifies a row that a function has read in `layout`. A collision only causes an unnecessary conversion.
 pub(crate) fn watch(layout: Layout, table: TableId, key: &[u8]) -> u64 {
-    xxh3_64_with_seed(key, u64::from(table.0) << 1 | layout as u64)
+    xxh3_64_with_seed(key, table.0.into()) << 1 | layout as u64
+}
+
+pub(crate) fn is_of_new_row(watch: u64) -> bool {
+    watch & 1 == Layout::New as u64
 }
 
 /// The identity of a group in both layouts: its old id, or its new id if it has no old rows.
@@ -73,6 +79,8 @@ impl GroupKey {
 pub(crate) enum Problem {
     Failed = 0,
     RemovesRows = 1,
+    /// Too many groups look up a row. Its [`watch`] takes the place of the [`GroupKey`].
+    PopularRow = 2,
 }
 
 /// The result of a group's last conversion.

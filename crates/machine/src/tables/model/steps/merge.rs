@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::pairing::unchanged_rows;
 use super::remainder::{StepRemainder, document, expiry};
 use super::{Name, Rows, Value};
 use crate::tables::model::remainders::patch::{self, Item};
@@ -26,13 +27,23 @@ impl Merge {
                 .extend(StepRemainder::between(&actual, Some(before)).items());
         }
         let unmatched = unmatched_tables(&actual, before, after);
+        let (unchanged, covered): (BTreeSet<_>, BTreeSet<_>) = unmatched
+            .iter()
+            .flat_map(|table| unchanged_rows(table, &actual, before, after))
+            .unzip();
         for name in actual.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             let [actual, before, after] = [&actual, before, after].map(|rows| rows.get(name));
             let named = |items: Vec<Item>| items.into_iter().map(|item| (name.clone(), item));
             let retained = || named(patch::difference(document(actual), document(before)));
-            if unmatched.contains(&name.0) {
+            if unchanged.contains(name) {
+                self.rows.extend(actual.map(|it| (name.clone(), it.clone())));
+            } else if unmatched.contains(&name.0) {
                 self.displaced.extend(retained());
-                self.rows.extend(after.map(|it| (name.clone(), it.clone())));
+                self.rows.extend(
+                    after
+                        .filter(|_| !covered.contains(name))
+                        .map(|it| (name.clone(), it.clone())),
+                );
             } else if before.is_some() && after.is_none() {
                 self.removed.extend(retained());
             } else {

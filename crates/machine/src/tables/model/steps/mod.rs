@@ -3,6 +3,7 @@
 pub(crate) mod ledger;
 pub(crate) mod merge;
 pub(crate) mod messages;
+mod pairing;
 pub(crate) mod remainder;
 pub(crate) mod spec;
 
@@ -13,7 +14,7 @@ use bytes::Bytes;
 
 use self::spec::{Layout, TableStep};
 use crate::tables::model::moves::Side;
-use crate::{ChangeId, Shape, TableId, TimeMs, Version, record};
+use crate::{ChangeId, Shape, TableId, TimeMs, Version, limits, record};
 
 /// A row's table and key.
 pub(crate) type Name = (String, Bytes);
@@ -123,6 +124,8 @@ pub struct RunningSteps {
     pub switched: bool,
     /// Whether the operator has accepted that the steps remove rows.
     pub approved: bool,
+    /// Whether the operator has accepted that the new version cannot change the rows that too many groups look up.
+    pub accepts_popular_rows: bool,
     pub paused: bool,
     /// The maximum backfill rate, in rows per second.
     pub rate: u64,
@@ -137,6 +140,7 @@ record!(RunningSteps {
     done,
     switched,
     approved,
+    accepts_popular_rows,
     paused,
     rate
 });
@@ -164,17 +168,40 @@ pub struct StepStatus {
     pub failed: u64,
     /// The number of groups from which the step removes rows.
     pub removing: u64,
+    /// The number of new rows that more than [`limits::STEP_DEPENDENTS_MAX`] groups look up.
+    pub popular: u64,
     /// The number of queued tasks, each of which converts one or more groups again.
     pub queued: u64,
-    /// Descriptions of the first failed groups, followed by those of the first removals.
+    /// Descriptions of the first failed groups, removals and popular rows, in that order.
     pub samples: Vec<String>,
 }
 record!(StepStatus {
     failed,
     removing,
+    popular,
     queued,
     samples
 });
+
+impl StepStatus {
+    /// Removes the problems that the operator has approved, with their samples.
+    pub fn omit(&mut self, removals: bool, popular_rows: bool) {
+        let samples = |count: u64| {
+            usize::try_from(count)
+                .unwrap_or(usize::MAX)
+                .min(limits::CONVERSION_SAMPLES_MAX)
+        };
+        let end = (samples(self.failed) + samples(self.removing)).min(self.samples.len());
+        if popular_rows {
+            self.popular = 0;
+            self.samples.truncate(end);
+        }
+        if removals {
+            self.removing = 0;
+            self.samples.drain(samples(self.failed).min(end)..end);
+        }
+    }
+}
 
 /// One pass of the backfill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -251,7 +278,7 @@ pub struct PendingStep {
 
 impl PendingStep {
     pub(crate) fn has_violations(&self) -> bool {
-        self.status.failed + self.status.removing > 0
+        self.status.failed + self.status.removing + self.status.popular > 0
     }
 }
 
@@ -284,6 +311,13 @@ impl fmt::Display for PendingStep {
                 formatter,
                 "step {name} removes rows from {groups}{sample}: update those rows, accept their removal (seachange change \
                  approve {change}), or abort the change"
+            )
+        } else if status.popular > 0 {
+            write!(
+                formatter,
+                "step {name} makes rows read-only until finalization, because more than {} groups depend on each{sample}: \
+                 accept that commands that change them fail (seachange change approve {change}), or abort the change",
+                limits::STEP_DEPENDENTS_MAX
             )
         } else if status.queued > 0 {
             write!(

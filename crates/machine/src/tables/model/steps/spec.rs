@@ -98,7 +98,7 @@ pub enum Grouping {
     Key,
     /// The id is the part of the key before the first separator.
     Prefix { separator: String },
-    /// The id is a string or a number in the document. A row without one forms a group of its own.
+    /// The id is a string or a number in the document. A row without one forms a separate group.
     Field { pointer: String },
     /// The rows belong to no group, and several groups can produce the same row.
     Shared,
@@ -207,7 +207,7 @@ impl TableStep {
         let own = BTreeMap::from([(self.name.clone(), Grouping::Key)]);
         if self.action.is_some() && (self.from != own || self.to != own || !self.reads.is_empty()) {
             return Some(
-                "a step with an action can convert only the table of its own name, by key and without lookups"
+                "a step with an action can convert only the table that has its name, by key and without lookups"
                     .to_owned(),
             );
         }

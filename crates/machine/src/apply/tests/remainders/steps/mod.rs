@@ -99,7 +99,7 @@ impl Shop {
 #[test]
 fn dangling_reference_is_removed_after_approval() {
     let mut shop = shop();
-    shop.put("orders", "b", order("nobody", 2));
+    shop.put("orders", "b", order("absent", 2));
     shop.plan(&layout());
     let status = shop.step_status();
     assert!(
@@ -114,14 +114,14 @@ fn dangling_reference_is_removed_after_approval() {
     );
     assert_eq!(
         shop.dropped("orders"),
-        ["a/note=7".to_owned(), format!("b={}", order("nobody", 2))]
+        ["a/note=7".to_owned(), format!("b={}", order("absent", 2))]
     );
     shop.revert();
-    assert_eq!(shop.rows("orders")["b"], order("nobody", 2));
+    assert_eq!(shop.rows("orders")["b"], order("absent", 2));
 
     shop.plan(&layout());
     assert_eq!(shop.step_status().removing, 1);
-    shop.put("owners", "nobody", json!({"name": "Bob"}));
+    shop.put("owners", "absent", json!({"name": "Bob"}));
     shop.step(Step::Switch);
     assert_eq!(shop.rows("orders")["b"]["name"], "Bob");
 }
@@ -191,11 +191,31 @@ fn changed_shared_row_reaches_its_readers() {
 }
 
 #[test]
+fn popular_row_needs_separate_approval() {
+    let mut shop = shop();
+    shop.add_orders(STEP_DEPENDENTS_MAX);
+    shop.plan(&layout());
+    let status = shop.step_status();
+    assert!(status.samples[0].contains("sets"), "{status:?}");
+    shop.put("orders", "a", Value::Null);
+    assert_eq!(shop.blockers(), []);
+    shop.put("orders", "a", order("ada", 1));
+    shop.step(Step::Approve);
+    assert_eq!(shop.blockers(), []);
+    shop.put("orders", "b", order("absent", 2));
+    assert_eq!(shop.step_status().removing, 1);
+}
+
+#[test]
 fn irreversible_write_has_no_effect() {
     for (orders, write) in [(STEP_DEPENDENTS_MAX, json!({"size": 5})), (0, Value::Null)] {
         let mut shop = shop();
         shop.add_orders(orders);
-        shop.upgrade(&layout());
+        shop.plan(&layout());
+        if !shop.blockers().is_empty() {
+            shop.step(Step::Approve);
+        }
+        shop.step(Step::Switch);
         let outcome = shop.send(json!([["sets", "1", write]]));
         assert!(
             matches!(&outcome, Outcome::Failed(it) if it.code() == crate::FailureCode::MigrationFailed),

@@ -113,3 +113,22 @@ fn invalid_way_back_blocks_the_switch() {
     shop.plan(&copied());
     assert_eq!(shop.step_status().failed, 1);
 }
+
+#[test]
+fn array_write_keeps_other_children() {
+    let mut shop = shop();
+    let [x, y] = [child("c", "x", 3), child("c", "y", 4)];
+    shop.write(json!([
+        ["carts", "c", {}],
+        ["lines", "17", x],
+        ["lines", "18", y],
+        ["lines", "19", child("c", "z", 5)]
+    ]));
+    shop.upgrade(&layout());
+    shop.put("carts", "c", json!({"tags": ["x", "y", "z", "a"]}));
+    shop.put("carts", "c", json!({"tags": ["y", "x", "a"]}));
+    shop.revert();
+    assert_eq!(shop.rows("lines"), json!({"17": x, "18": y, "c/a": child("c", "a", 0)}));
+    shop.upgrade(&layout());
+    assert_eq!(shop.rows("carts")["c"], json!({"tags": ["y", "x", "a"]}));
+}
