@@ -148,6 +148,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::Founding => " --suite founding",
         Suite::Tiering => " --suite tiering",
         Suite::Reverts => " --suite reverts",
+        Suite::Conversions => " --suite conversions",
         Suite::Steps => " --suite steps",
         Suite::Disks => " --suite disks",
     };

@@ -8,9 +8,11 @@ use sha2::{Digest, Sha256};
 use crate::peers::run_checked;
 
 /// The simulator's suites, each with its number of seeds.
-const SUITES: [(&str, u32); 7] = [
+const SUITES: [(&str, u32); 9] = [
     ("disks", 8),
     ("reverts", 4),
+    ("steps", 2),
+    ("conversions", 2),
     ("general", 24),
     ("migration", 4),
     ("backup", 4),

@@ -40,6 +40,8 @@ pub enum Suite {
     Disks,
     /// Upgrades and reverts with a step over groups of rows, compared with a model
     Steps,
+    /// Conversions of collections, and their reverts
+    Conversions,
 }
 
 impl Suite {
@@ -55,6 +57,10 @@ impl Suite {
             Suite::Reverts => reverts::plan(seed),
             Suite::Steps => Script {
                 workloads: vec![crate::workloads::Workload::Steps],
+                ..reverts::plan(seed)
+            },
+            Suite::Conversions => Script {
+                workloads: vec![crate::workloads::Workload::Conversions],
                 ..reverts::plan(seed)
             },
             Suite::Disks => episodes::disks::plan(seed),

@@ -39,7 +39,7 @@ impl Run {
             let rng = Rng::new(script.seed, &workload.to_string());
             let host = if workload == Workload::Calls {
                 calls::RECEIVER
-            } else if matches!(workload, Workload::Reverts | Workload::Steps) {
+            } else if matches!(workload, Workload::Reverts | Workload::Steps | Workload::Conversions) {
                 REVERTS_HOST
             } else if workload == Workload::Releases {
                 releases::HOST

@@ -59,11 +59,13 @@ pub enum Workload {
     Releases,
     /// Upgrades and reverts of an application with a step.
     Steps,
+    /// Conversions of collections, and their reverts.
+    Conversions,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 12] = [
+    pub const ALL: [Workload; 13] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -76,6 +78,7 @@ impl Workload {
         Workload::Reverts,
         Workload::Releases,
         Workload::Steps,
+        Workload::Conversions,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -92,6 +95,7 @@ impl Workload {
                 | Workload::Reverts
                 | Workload::Releases
                 | Workload::Steps
+                | Workload::Conversions
         )
     }
 
@@ -111,6 +115,7 @@ impl Workload {
                 | Workload::Reverts
                 | Workload::Releases
                 | Workload::Steps
+                | Workload::Conversions
         )
     }
 
@@ -130,6 +135,7 @@ impl Workload {
             Workload::Reverts => "reverts",
             Workload::Releases => "releases",
             Workload::Steps => "steps",
+            Workload::Conversions => "conversions",
         }
     }
 
@@ -147,7 +153,7 @@ impl Workload {
             Workload::Calls => Feature::Calls,
             Workload::Reverts => Feature::Remainders,
             Workload::Releases => Feature::RowChecks,
-            Workload::Steps => Feature::Steps,
+            Workload::Steps | Workload::Conversions => Feature::Steps,
         }
     }
 
@@ -166,6 +172,7 @@ impl Workload {
             Workload::Reverts => reverts::run(context).await,
             Workload::Releases => releases::run(context).await,
             Workload::Steps => releases::steps::run(context).await,
+            Workload::Conversions => documents::conversions::run(context).await,
         }
     }
 }

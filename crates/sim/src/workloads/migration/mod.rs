@@ -31,6 +31,7 @@ use self::shop::Shop;
 pub(super) use self::shop::application::versions as shop_versions;
 use self::steps::Operator;
 pub use self::steps::Step;
+pub(super) use self::steps::install;
 use self::tickets::Tickets;
 use super::context::Context;
 use super::{documents, kafka};

@@ -112,7 +112,7 @@ impl Step {
 }
 
 /// Succeeds once a version of an application is active; until then, plans the installation of `package`.
-pub(super) async fn install(
+pub(in crate::workloads) async fn install(
     admin: &Admin,
     application: &str,
     package: impl FnOnce() -> anyhow::Result<Package>,
