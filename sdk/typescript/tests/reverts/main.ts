@@ -5,8 +5,10 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
+import { cutover } from "./cutover.js";
 import { Packages } from "./packages.js";
 import { INSTALLATIONS, SCENARIOS } from "./scenarios.js";
+import { sharing } from "./sharing.js";
 import { steps } from "./steps.js";
 import { type Load, openChange, scan, steady } from "./throughput.js";
 
@@ -14,16 +16,18 @@ const USAGE = `usage: cargo xtask reverts [FLAGS]
 
   --seachange BINARY  the binary to measure (default: SEACHANGE, or a release build)
   --baseline BINARY   the binary to compare it with (default: a build of the latest release)
-  --only NAMES        any of steady,open,scan,steps
+  --only NAMES        any of steady,open,scan,steps (the default) and sharing,cutover
   --languages NAMES   any of rust,typescript
   --changes NAMES     open, steps: any of shape,move,jq-move; steps omits jq-move
-  --rounds N          rounds of open and scan; steady has four times as many (default: 5)
+  --rounds N          rounds of open, scan and cutover; steady has four times as many (default: 5)
   --seconds S         duration of each timed load (default: 0.5)
   --rows N            steady, open: rows that a round writes (default: 10000)
   --scan-rows N       scan: rows that a command scans (default: 3000)
   --step-rows N,N     steps: table sizes (default: 1000,1000000)
   --step-rounds N     steps: rounds of a shape change (default: 5)
   --move-rounds N     steps: rounds of a move, each of which copies the table (default: 3)
+  --resources N,N     sharing: numbers of resources (default: 100000,1000000)
+  --timers N          cutover: pending timers (default: 1000000)
   --nodes N           nodes in each cluster (default: 1)
   --own-sdk           build the TypeScript modules with each binary's own SDK, not both with the baseline's`;
 
@@ -42,6 +46,8 @@ const { values: flags } = parseArgs({
     "step-rows": text("1000,1000000"),
     "step-rounds": text("5"),
     "move-rounds": text("3"),
+    resources: text("100000,1000000"),
+    timers: text("1000000"),
     nodes: text("1"),
     "own-sdk": { type: "boolean" },
     help: { type: "boolean", short: "h" },
@@ -78,7 +84,7 @@ function loadFromFlags(directory: string): Load {
 
 /** Returns the selected measurements, each of which prints one table. */
 function measurements(load: Load): (() => Promise<void>)[] {
-  const only = selection(flags.only, "steady", "open", "scan", "steps");
+  const only = selection(flags.only, "steady", "open", "scan", "steps", "sharing", "cutover");
   const languages = selection(flags.languages, "rust", "typescript");
   const changes = selection(flags.changes, "shape", "move", "jq-move");
   const sizes = flags["step-rows"]
@@ -88,7 +94,10 @@ function measurements(load: Load): (() => Promise<void>)[] {
   const installations = INSTALLATIONS.filter(({ language }) => languages.has(language));
   const lossy = SCENARIOS.filter(({ language, change }) => languages.has(language) && changes.has(change));
   const rounds = (change: string) => positive(flags[change === "shape" ? "step-rounds" : "move-rounds"]);
+  const current = load.binaries[0] ?? assert.fail();
   const all = {
+    sharing: flags.resources.split(",").map((rows) => () => sharing(current, load.nodes, positive(rows))),
+    cutover: [() => cutover(current, load.nodes, positive(flags.timers), load.rounds)],
     steady: installations.map((installation) => () => steady(load, installation)),
     open: lossy.map((scenario) => () => openChange(load, scenario)),
     scan: languages.has("typescript") ? [false, true].map((hasBallast) => () => scan(load, hasBallast)) : [],
