@@ -25,7 +25,7 @@ impl Machine {
             level_max: world.level_max,
         };
         let output = self.apply_entry(index, payload, &mut tracked)?;
-        self.tracking.timers.record(index, tracker.timer_changes()?);
+        self.tracking.items.record(index, tracker.item_changes()?);
         let changes = tracker.into_changes(&self.catalog)?;
         self.record_changes(index, &changes, world.txn);
         self.observe_changes(index, &changes, world.txn)?;
@@ -34,7 +34,7 @@ impl Machine {
             self.reconcile_journals(index, &*world.txn)?;
         }
         if self.catalog.journals.is_empty() {
-            self.tracking.timers = Default::default();
+            self.tracking.items = Default::default();
         }
         Ok(output)
     }

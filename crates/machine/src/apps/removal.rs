@@ -95,7 +95,7 @@ impl Machine {
                 return Ok(Decision::Done { index });
             }
         }
-        left -= self.delete_calls(Some(name), left, world)?;
+        left -= self.delete_calls(name, left, world)?;
         if left == 0 {
             return Ok(Decision::Done { index });
         }

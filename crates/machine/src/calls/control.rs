@@ -18,6 +18,9 @@ impl Machine {
             let reason = format!("nothing was changed: specify 1 to {max} keys of calls");
             return Ok(refused("malformed", reason));
         }
+        if let Some(refusal) = self.catalog.refuse_precopied(application) {
+            return Ok(refusal);
+        }
         self.trail.clear();
         let (mut found, mut resolved) = (false, false);
         // A second cancellation would delete a result that the first one has just stored.

@@ -50,11 +50,11 @@ impl Machine {
         Ok(replace_row(&mut self.position.digest, world.txn, CALL_TABLE, key, row)?)
     }
 
-    /// Deletes up to `count` calls of one application, or of all, without running their `then` commands. Returns the
+    /// Deletes up to `count` calls of an application, without running their `then` commands. Returns the
     /// number deleted.
     pub(crate) fn delete_calls(
         &mut self,
-        application: Option<&str>,
+        application: &str,
         count: usize,
         world: &mut World<'_>,
     ) -> Result<usize, Stop> {

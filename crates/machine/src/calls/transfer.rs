@@ -1,13 +1,17 @@
 //! Transfers calls to another cluster in a takeover. They retain their ids, so an endpoint recognizes a request that both
 //! clusters have sent.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use super::model::rows::{BY_KEY, CALL_TABLE, split_name};
+use super::model::rows::{BY_KEY, CALL_TABLE, key_of, split_name};
 use super::{Control, StoredCall, load};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
+use crate::tables::model::indexes::bounds::prefix_range;
 use crate::{Index, StateError, StateRead, Stop};
 
 /// The key prefix of these rows in the client state. It sorts between the access control state and the Kafka state.
@@ -19,9 +23,11 @@ const PAUSE: u8 = 0;
 /// The application, a zero byte and the key follow.
 const CALL: u8 = 1;
 
-/// Passes the rows after the key `after` to `add`, in key order. Returns whether `add` has rejected one.
+/// Passes the rows after the key `after` to `add`, in key order, without the calls of the applications in `copied`. Returns
+/// whether `add` has rejected a row.
 pub(crate) fn export(
     control: &Control,
+    copied: &BTreeSet<String>,
     state: &dyn StateRead,
     after: &[u8],
     add: &mut dyn FnMut(Vec<u8>, Vec<u8>) -> bool,
@@ -41,18 +47,63 @@ pub(crate) fn export(
         None => vec![BY_KEY],
     };
     let mut is_full = Ok(false);
-    state.scan(CALL_TABLE, &start, Some(&[BY_KEY + 1]), false, &mut |key, row| {
-        is_full = decode::<StoredCall>(key, &row.document).map(|mut call| {
-            // Epochs belong to one cluster.
-            call.unsent_in = call.is_unsent(control).then_some(0);
-            !add(key_of(CALL, &key[1..]), call.to_bytes())
-        });
-        matches!(is_full, Ok(false))
-    })?;
+    for range in ranges_without(copied, start) {
+        state.scan(CALL_TABLE, &range.start, Some(&range.end), false, &mut |key, row| {
+            is_full = decode::<StoredCall>(key, &row.document).map(|mut call| {
+                // Epochs belong to one cluster.
+                call.unsent_in = call.is_unsent(control).then_some(0);
+                !add(key_of(CALL, &key[1..]), call.to_bytes())
+            });
+            matches!(is_full, Ok(false))
+        })?;
+        if !matches!(is_full, Ok(false)) {
+            break;
+        }
+    }
     is_full
 }
 
+/// Returns the key ranges of the calls from `start` on that belong to none of these applications.
+fn ranges_without(applications: &BTreeSet<String>, mut start: Vec<u8>) -> Vec<Range<Vec<u8>>> {
+    let mut ranges = Vec::new();
+    for skipped in applications.iter().map(|name| prefix_range(key_of(name, ""))) {
+        ranges.push(start.clone()..skipped.start);
+        start = start.max(skipped.end);
+    }
+    ranges.push(start..vec![BY_KEY + 1]);
+    ranges.retain(|range| !range.is_empty());
+    ranges
+}
+
 impl Machine {
+    /// Stores or deletes a pre-copied call. `name` is its application, a zero byte and its key.
+    pub(crate) fn copy_call(&mut self, name: &[u8], value: Option<&Bytes>, world: &mut World<'_>) -> Result<(), Stop> {
+        if let Some(value) = value {
+            return self.adopt_call(&[&[CALL], name].concat(), value, world);
+        }
+        let Some((application, key)) = split_name(name) else {
+            return Ok(());
+        };
+        let before = load(&*world.txn, application, key)?;
+        self.replace_call(key, before.as_ref(), None, world)
+    }
+
+    /// Deletes up to `count` of the calls that no pre-copy has updated. Returns the number deleted.
+    pub(crate) fn delete_outdated_calls(&mut self, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
+        let mut names: BTreeSet<String> = self
+            .calls
+            .routes
+            .keys()
+            .map(|route| route.application.clone())
+            .collect();
+        names.retain(|name| !self.catalog.is_precopied(name));
+        let mut deleted = 0;
+        while let Some(name) = names.pop_first().filter(|_| deleted < count) {
+            deleted += self.delete_calls(&name, count - deleted, world)?;
+        }
+        Ok(deleted)
+    }
+
     /// Activates a row whose key is [`CLIENT_STATE_PREFIX`] and `key`. A row that cannot be decoded is dropped.
     pub(crate) fn adopt_call(&mut self, key: &[u8], value: &Bytes, world: &mut World<'_>) -> Result<(), Stop> {
         match key.split_first() {

@@ -147,7 +147,7 @@ kinds! {
     Consumers "consumers" => CLIENT_STATE;
     PendingTimers "pending timers" => PRECOPIED;
     FailedTimers "failed timers" => PRECOPIED;
-    Calls "pending and failed calls" => CLIENT_STATE;
+    Calls "pending and failed calls" => PRECOPIED;
     Remainders "remainders" => CLIENT_STATE;
     Sessions "sessions" => PRECOPIED;
     Roles "roles" => CLIENT_STATE;

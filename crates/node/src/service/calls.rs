@@ -49,7 +49,7 @@ impl Handle {
             }
             let oldest = oldest.get(&(application.to_owned(), endpoint.to_owned()));
             let oldest = oldest.filter(|oldest| Duration::from_millis(oldest.age_ms) > DELAYED_AFTER);
-            let reason = if counts.pending == 0 {
+            let reason = if counts.pending == 0 || catalog.is_precopied(application) {
                 continue;
             } else if catalog.cluster.calls.pauses(endpoint) {
                 "they are paused until `seachange call resume`".to_owned()

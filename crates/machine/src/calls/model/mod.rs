@@ -1,6 +1,7 @@
 //! The stored form of calls.
 
 mod base64;
+pub(crate) mod copies;
 pub(crate) mod entries;
 pub(crate) mod request;
 pub(crate) mod result;

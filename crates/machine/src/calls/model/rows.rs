@@ -132,13 +132,13 @@ pub(crate) fn split_name(name: &[u8]) -> Option<(&str, &str)> {
     std::str::from_utf8(name).ok()?.split_once('\0')
 }
 
-/// Returns the application and key of up to `count` calls of one application, or of all.
+/// Returns the application and key of up to `count` calls of an application.
 pub(crate) fn names(
     state: &dyn StateRead,
-    application: Option<&str>,
+    application: &str,
     count: usize,
 ) -> Result<Vec<(String, String)>, StateError> {
-    let all = prefix_range(application.map_or(vec![BY_KEY], |name| key_of(name, "")));
+    let all = prefix_range(key_of(application, ""));
     let mut names = Vec::new();
     state.scan(CALL_TABLE, &all.start, Some(&all.end), false, &mut |key, _| {
         names.extend(split_name(&key[1..]).map(|(application, key)| (application.to_owned(), key.to_owned())));

@@ -164,8 +164,8 @@ features! {
     ChainedConversions 4 "a version must convert every earlier shape directly";
     /// The audit record of a change to the documents application names the collections.
     AuditedCollections 4 "the audit log does not say which collection was created, changed or dropped";
-    /// A takeover copies timers and sessions before the fence.
-    Precopy 4 "the pause of a cutover grows with the number of timers and sessions";
+    /// A takeover copies timers, calls and sessions before the fence.
+    Precopy 4 "the pause of a cutover grows with the number of timers, calls and sessions";
     /// A version can declare steps, which convert groups of rows.
     Steps 4 "a change that involves several rows cannot be declared";
     /// Upgrades compare the schemas of rows and payloads, and writes preserve the fields that a schema does not declare.

@@ -7,9 +7,10 @@ use bytes::Bytes;
 
 use super::{image_of, load_remainders};
 use crate::migration::model::journal::{RowImage, RowRemainders, TrackedChange, TrackedTables};
-use crate::migration::model::precopy::{TimerChange, timer_hash};
+use crate::migration::model::precopy::{ItemChange, item_hash};
+use crate::migration::takeover::precopy::items;
 use crate::tables::model::remainders::rows::RECORD;
-use crate::tables::model::timers::{TIMER_TABLE, application_in, expiring_row};
+use crate::tables::model::timers::{TIMER_TABLE, expiring_row};
 use crate::{Catalog, EventView, Feature, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
 
 /// A row, if it exists, with its remainders.
@@ -23,8 +24,8 @@ pub(crate) struct Tracker<'a> {
     catalog: &'a Catalog,
     originals: BTreeMap<(TableId, Bytes), RowState>,
     deleted: BTreeSet<(TableId, Bytes)>,
-    /// The hashes of the original rows of applications' timers.
-    timers: BTreeMap<Bytes, Option<u64>>,
+    /// The hashes of the original items that a pre-copy follows.
+    items: BTreeMap<Bytes, Option<u64>>,
     /// The first failure to read an original. `put` and `delete` cannot return it.
     error: Option<StateError>,
 }
@@ -37,19 +38,16 @@ impl<'a> Tracker<'a> {
             catalog,
             originals: BTreeMap::new(),
             deleted: BTreeSet::new(),
-            timers: BTreeMap::new(),
+            items: BTreeMap::new(),
             error: None,
         }
     }
 
-    pub(crate) fn timer_changes(&mut self) -> Result<Vec<TimerChange>, StateError> {
+    pub(crate) fn item_changes(&mut self) -> Result<Vec<ItemChange>, StateError> {
         let mut changes = Vec::new();
-        for (key, before) in std::mem::take(&mut self.timers) {
-            let after = self
-                .txn
-                .get(TIMER_TABLE, &key)?
-                .map(|it| Bytes::copy_from_slice(&it.document));
-            changes.extend((before.is_some() || after.is_some()).then_some(TimerChange { key, before, after }));
+        for (key, before) in std::mem::take(&mut self.items) {
+            let after = items::load(self.catalog, &*self.txn, &key)?;
+            changes.extend((before.is_some() || after.is_some()).then_some(ItemChange { key, before, after }));
         }
         Ok(changes)
     }
@@ -99,12 +97,9 @@ impl<'a> Tracker<'a> {
     }
 
     fn before_write(&mut self, table: TableId, key: &[u8]) {
-        if table == TIMER_TABLE && application_in(key).is_some() && !self.timers.contains_key(key) {
-            match self.txn.get(table, key) {
-                Ok(row) => drop(
-                    self.timers
-                        .insert(Bytes::copy_from_slice(key), row.map(|it| timer_hash(key, &it.document))),
-                ),
+        if let Some(key) = items::key_for(table, key).filter(|key| !self.items.contains_key(key)) {
+            match items::load(self.catalog, &*self.txn, &key) {
+                Ok(value) => drop(self.items.insert(key.clone(), value.map(|it| item_hash(&key, &it)))),
                 Err(error) => self.error = self.error.take().or(Some(error)),
             }
         }

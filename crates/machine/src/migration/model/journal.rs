@@ -148,7 +148,7 @@ pub(crate) struct Tracking {
     pub(crate) digests: BTreeMap<TableId, TableDigest>,
     /// Whether the next checkpoint must save both maps.
     pub(crate) is_dirty: bool,
-    pub(crate) timers: super::precopy::RecentTimers,
+    pub(crate) items: super::precopy::RecentChanges,
     /// A key before which the staging table of a takeover is empty. It only saves scanning deleted rows.
     pub(crate) staged_from: Bytes,
 }

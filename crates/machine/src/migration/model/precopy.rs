@@ -1,4 +1,4 @@
-//! The pre-copy of a takeover, which transfers timers and sessions while the source still serves (docs/adr/0041).
+//! The pre-copy of a takeover, which transfers timers, calls and sessions while the source still serves (docs/adr/0041).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::{ChangeId, Index, SessionId, TimeMs, record};
 pub(crate) const PAGE_REQUEST: u8 = 0xf0;
 /// The first byte of a cursor that requests the client state without the pre-copied part.
 pub(crate) const REST_REQUEST: u8 = 0xf1;
-/// The size of the timer changes that a node retains.
+/// The size of the item changes that a node retains.
 const RECENT_BYTES_MAX: usize = 32 << 20;
 
 /// The target's record of a pre-copy. It outlasts its takeover until the leftover rows are deleted.
@@ -21,7 +21,7 @@ const RECENT_BYTES_MAX: usize = 32 << 20;
 pub struct Precopy {
     pub change: ChangeId,
     pub cursor: Cursor,
-    /// Whether the copied timers must not run, and must be deleted unless the takeover succeeds.
+    /// Whether the copied items must not run, and must be deleted unless the takeover succeeds.
     pub(crate) is_provisional: bool,
 }
 record!(Precopy {
@@ -33,14 +33,14 @@ record!(Precopy {
 /// The part of the source's state that the target has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cursor {
-    /// The applications whose timers are copied.
+    /// The applications whose timers and calls are copied.
     pub(crate) applications: BTreeSet<String>,
     /// The source's history, in which the positions and times are valid.
     pub(crate) history: Option<u64>,
-    /// The position of the next timer change.
+    /// The position of the next item change.
     pub(crate) next: Position,
-    /// The last scanned key of the timer table, or `None` after the scan.
-    pub timers: Option<Bytes>,
+    /// The last scanned key of the items, or `None` after the scan.
+    pub items: Option<Bytes>,
     /// The next session to copy, or `None` after the last one.
     pub(crate) sessions: Option<SessionId>,
     /// The source's log time at the first page of sessions. The copy of a session that was last used earlier is current.
@@ -50,19 +50,19 @@ record!(Cursor {
     applications,
     history,
     next,
-    timers,
+    items,
     sessions,
     sessions_since
 });
 
-/// An entry of the source's log, and the number of one of its timer changes.
+/// An entry of the source's log, and the number of one of its item changes.
 pub(crate) type Position = (Index, u64);
 
 impl Cursor {
     /// Returns whether only later changes remain to be copied.
     #[must_use]
     pub fn is_scanned(&self) -> bool {
-        self.history.is_some() && self.timers.is_none() && self.sessions.is_none()
+        self.history.is_some() && self.items.is_none() && self.sessions.is_none()
     }
 
     /// Returns the key with which the source's client state yields the next [`Page`], as its only row.
@@ -78,24 +78,24 @@ impl Cursor {
     }
 }
 
-/// A change of an application's timer, or of its failure record.
+/// A change of an item: an application's timer, its failure record, or a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TimerChange {
+pub(crate) struct ItemChange {
     pub key: Bytes,
-    /// The [`timer_hash`] of the replaced row, with which the target verifies its copy.
+    /// The [`item_hash`] of the replaced row, with which the target verifies its copy.
     pub before: Option<u64>,
     pub after: Option<Bytes>,
 }
-record!(TimerChange { key, before, after });
+record!(ItemChange { key, before, after });
 
-impl TimerChange {
+impl ItemChange {
     pub fn size(&self) -> usize {
         size_of::<Self>() + self.key.len() + self.after.as_ref().map_or(0, Bytes::len)
     }
 }
 
 /// Omits a timer's due time, because the target may postpone its copy.
-pub(crate) fn timer_hash(key: &[u8], row: &[u8]) -> u64 {
+pub(crate) fn item_hash(key: &[u8], row: &[u8]) -> u64 {
     xxh3_64(
         row.get(
             if key.first() == Some(&BY_KEY) {
@@ -111,11 +111,11 @@ pub(crate) fn timer_hash(key: &[u8], row: &[u8]) -> u64 {
 /// The next part of a pre-copy. The source reads it at one index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Page {
-    /// The changes to timers that the scan has passed.
-    pub(crate) changes: Vec<TimerChange>,
-    /// The key after which `timers` continues the scan, if it does.
+    /// The changes to items that the scan has passed.
+    pub(crate) changes: Vec<ItemChange>,
+    /// The key after which `items` continues the scan, if it does.
     pub(crate) scan_start: Option<Bytes>,
-    pub(crate) timers: Vec<(Bytes, Bytes)>,
+    pub(crate) items: Vec<(Bytes, Bytes)>,
     pub(crate) sessions: Vec<(SessionId, Bytes)>,
     pub(crate) cursor: Cursor,
     /// Whether the page includes the source's latest change.
@@ -124,7 +124,7 @@ pub struct Page {
 record!(Page {
     changes,
     scan_start,
-    timers,
+    items,
     sessions,
     cursor,
     is_current
@@ -148,18 +148,18 @@ impl Page {
     }
 }
 
-/// A node's latest timer changes, which it records while an application has a journal. They are not replicated state. If
+/// A node's latest item changes, which it records while an application has a journal. They are not replicated state. If
 /// they do not reach back to a target's cursor, that target scans again.
 #[derive(Debug, Default)]
-pub(crate) struct RecentTimers {
+pub(crate) struct RecentChanges {
     /// The position from which the changes are complete.
     pub start: Option<Position>,
-    pub changes: VecDeque<(Position, TimerChange)>,
+    pub changes: VecDeque<(Position, ItemChange)>,
     bytes: usize,
 }
 
-impl RecentTimers {
-    pub fn record(&mut self, index: Index, changes: Vec<TimerChange>) {
+impl RecentChanges {
+    pub fn record(&mut self, index: Index, changes: Vec<ItemChange>) {
         self.start.get_or_insert((index, 0));
         for (change, number) in changes.into_iter().zip(0..) {
             self.bytes += change.size();

@@ -2,7 +2,7 @@
 //! calls and remainders.
 //!
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
-//! source has handed over. A pre-copy has usually transferred most timers and sessions already.
+//! source has handed over. A pre-copy has usually transferred most timers, calls and sessions already.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -183,12 +183,8 @@ impl Machine {
                 }
             }
         }
-        for name in self
-            .catalog
-            .applications
-            .keys()
-            .filter(|name| !copied.applications.contains(*name))
-        {
+        let names = self.catalog.applications.keys();
+        for name in names.filter(|name| !copied.applications.contains(*name)) {
             // Row expiry timers are not included, because they are rebuilt from the copied rows.
             let own = key_of(name, b"");
             let last = [&[TIMER], &own[1..]].concat();
@@ -221,7 +217,13 @@ impl Machine {
             return Ok((page.rows, true));
         }
         let mut add = |key, value| page.add(key, || value);
-        let more = calls::export(&self.catalog.cluster.calls, state, after, &mut add)?;
+        let more = calls::export(
+            &self.catalog.cluster.calls,
+            &copied.applications,
+            state,
+            after,
+            &mut add,
+        )?;
         Ok((page.rows, more))
     }
 
@@ -298,7 +300,7 @@ impl Machine {
             calls.paused_endpoints.clear();
         }
         let max = limits::PURGE_ROWS_MAX;
-        Ok(self.forget_timers(max, world)? < max && self.delete_calls(None, max, world)? < max)
+        Ok(self.forget_timers(max, world)? < max && self.delete_outdated_calls(max, world)? < max)
     }
 
     /// Activates a batch of the staged state. Returns `false` if some remains.

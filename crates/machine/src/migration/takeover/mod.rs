@@ -9,7 +9,7 @@ mod client_state;
 mod config;
 mod index_offset;
 pub(crate) mod lineage;
-mod precopy;
+pub(super) mod precopy;
 mod sessions;
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use super::{has_failed, with_failure};
 use crate::state::machine::{Machine, World};
 use crate::tables::model::indexes::bounds::prefix_range;
 use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, by_time, failure_key, key_of, load_timer, next_due};
-use crate::{Catalog, StateError, StateRead, Stop, TRANSFORM};
+use crate::{Catalog, Decision, StateError, StateRead, Stop, TRANSFORM, refused};
 
 /// Key prefix of the timers that an application had before the copy. The application, a zero byte and the key follow.
 const SET_ASIDE: u8 = 9;
@@ -45,7 +45,15 @@ pub(crate) fn scan_timers(
 }
 
 impl Catalog {
-    pub(super) fn has_precopied_timers(&self, application: &str) -> bool {
+    /// Returns the refusal of an operator's request if it would change the copies of timers or calls.
+    pub(crate) fn refuse_precopied(&self, application: &str) -> Option<Decision> {
+        let reason = "nothing was changed, because a takeover is copying the application. Send the request to the source cluster";
+        self.is_precopied(application).then(|| refused("step_refused", reason))
+    }
+
+    /// Returns whether the application's timers and calls are copies that a takeover maintains.
+    #[must_use]
+    pub fn is_precopied(&self, application: &str) -> bool {
         self.precopy
             .as_ref()
             .is_some_and(|it| it.cursor.applications.contains(application))

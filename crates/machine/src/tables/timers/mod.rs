@@ -94,7 +94,7 @@ impl Machine {
             .catalog
             .applications
             .keys()
-            .filter(|name| !self.catalog.has_precopied_timers(name))
+            .filter(|name| !self.catalog.is_precopied(name))
             .map(|name| key_of(name, b""))
             .collect();
         self.delete_timers_by_prefix(&own, count, world)

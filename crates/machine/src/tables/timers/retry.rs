@@ -111,6 +111,9 @@ impl Machine {
                 "nothing was changed, because this cluster is not serving clients. Try again after the takeover";
             return Ok(refused("not_serving", reason));
         }
+        if let Some(refusal) = self.catalog.refuse_precopied(application) {
+            return Ok(refusal);
+        }
         let is_valid = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
         if !(1..=max).contains(&request.keys.len()) || !request.keys.iter().all(is_valid) {
             let reason = format!(

@@ -1,4 +1,4 @@
-//! Copies timers and sessions before the fence, so that only their last changes remain after it.
+//! Copies timers, calls and sessions before the fence, so that only their last changes remain after it.
 
 use bytes::Bytes;
 use client::Admin;
@@ -11,7 +11,7 @@ use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
-    /// The scan has reached this key of the timers, or the sessions.
+    /// The scan has reached this key of the timers and calls, or the sessions.
     Scanning(Option<Bytes>),
     /// The source has more changes than fit into a page.
     Lagging,
@@ -48,7 +48,7 @@ impl TakeoverDriver {
         self.reads.fresh().await?;
         Ok(match self.watch.catalog().precopied(id) {
             Some(cursor) if is_applied && is_current && cursor.is_scanned() => Progress::Current,
-            Some(cursor) if is_applied && is_current => Progress::Scanning(cursor.timers.clone()),
+            Some(cursor) if is_applied && is_current => Progress::Scanning(cursor.items.clone()),
             Some(_) | None => Progress::Lagging,
         })
     }

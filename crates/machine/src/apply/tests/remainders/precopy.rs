@@ -1,7 +1,8 @@
-//! Timers and sessions that a takeover copies while the source serves.
+//! Timers, calls and sessions that a takeover copies while the source serves.
 
 use super::*;
 use crate::apply::tests::migration_fixtures as fixtures;
+use crate::calls;
 use crate::migration::model::journal::{ControlJournal, JournalStep};
 use crate::migration::model::precopy;
 use crate::migration::model::replication::{Replicate, ReplicationOptions};
@@ -36,7 +37,9 @@ impl Cutover {
         let [mut source, mut target] = [8, 7].map(|id| {
             let mut shop = super::moves::shop(&["fired"]);
             (shop.run, shop.version) = (Run::of(ClusterId(id), LEVEL_MAX), 0);
-            shop.upgrade(&Layout::new(&[table("fired", 1, &[])], &[]));
+            let mut layout = Layout::new(&[table("fired", 1, &[])], &[]);
+            layout.contract.endpoints = ["bank".to_owned()].into();
+            shop.upgrade(&layout);
             shop
         });
         source.write((1000..6000).map(|key| timer(key, 900_000)).collect());
@@ -166,7 +169,7 @@ fn copy_follows_changes_and_restarts() {
                 .collect(),
         );
         if restarts {
-            it.source.run.machine.tracking.timers = Default::default();
+            it.source.run.machine.tracking.items = Default::default();
         }
         assert_eq!(it.open(), 1);
         assert!(timers(&it.target) == timers(&it.source));
@@ -224,7 +227,7 @@ fn differing_copy_fails_the_takeover() {
     let mut it = Cutover::new(json!([]));
     it.catch_up();
     it.source.write(json!([timer(1000, 800_000)]));
-    it.source.run.machine.tracking.timers.changes.clear();
+    it.source.run.machine.tracking.items.changes.clear();
     it.source.write(json!([timer(1000, 700_000)]));
     for _ in 0..2 {
         assert_rejected(&it.try_step(it.next_page().unwrap()), "takeover_invalid", "timer");
@@ -249,4 +252,57 @@ fn only_current_sessions_are_activated() {
         [1, 2, 3].map(|id| it.target.run.machine.sessions.has(SessionId(id))),
         [false, true, true]
     );
+}
+
+fn call(key: impl ToString) -> Value {
+    json!(["/calls", key.to_string(), {"endpoint": "bank", "path": "/pay", "at_most_once": true}])
+}
+
+#[test]
+fn calls_are_copied_but_not_sent() {
+    let mut it = Cutover::new(json!([]));
+    it.source.write((0..2500).map(call).collect());
+    it.catch_up();
+    assert_eq!(it.target.run.machine.calls().of("notes").pending, 2500);
+    assert!(!it.target.catalog().serves_application("notes"));
+    let cancel = calls::Resolve {
+        application: "notes".into(),
+        keys: vec!["3".into()],
+        action: calls::Action::Cancel,
+    };
+    assert_rejected(
+        &it.target.run.control(Body::ResolveCalls(cancel)),
+        "step_refused",
+        "takeover",
+    );
+
+    let load = |shop: &Shop, key| calls::load(&shop.run.rows, "notes", key).unwrap();
+    let begin = calls::Update {
+        call: load(&it.source, "2").unwrap().reference("2"),
+        step: calls::Step::Begin,
+    };
+    it.source.run.control(Body::UpdateCalls(vec![begin]));
+    it.source.write(json!([["/calls", "1", null], call("new")]));
+    assert_eq!(it.open(), 1);
+    assert_eq!(
+        it.target.run.machine.calls().routes,
+        it.source.run.machine.calls().routes
+    );
+    let is_unsent = |key| Some(load(&it.target, key)?.is_unsent(&it.target.catalog().cluster.calls));
+    assert_eq!(
+        ["1", "2", "3", "new"].map(is_unsent),
+        [None, Some(false), Some(true), Some(true)]
+    );
+}
+
+#[test]
+fn abort_deletes_only_copied_calls() {
+    for own in [0, 1] {
+        let mut it = Cutover::new((0..own).map(call).collect());
+        it.source.write((0..2500).map(call).collect());
+        it.catch_up();
+        assert_eq!(it.target.run.step(it.change, Step::Abort), "done");
+        it.clean();
+        assert_eq!(it.target.run.machine.calls().of("notes").pending, own);
+    }
 }

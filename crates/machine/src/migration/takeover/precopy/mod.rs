@@ -1,5 +1,6 @@
 //! The target's side of a pre-copy (docs/adr/0041).
 
+pub(crate) mod items;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::index_offset::FIRST_KEY;
+use crate::calls::Counts;
 use crate::command::run::replace_row;
-use crate::migration::model::precopy::{Cursor, Page, Precopy, timer_hash};
+use crate::migration::model::precopy::{Cursor, Page, Precopy, item_hash};
 use crate::state::machine::{Machine, World};
 use crate::state::system::ReservedTable;
-use crate::tables::model::timers::{TIMER_TABLE, application_in, failure_key, next_due};
-use crate::tables::timers::scan_timers;
+use crate::tables::model::timers::{failure_key, next_due};
 use crate::{Catalog, ChangeId, Feature, Row, SessionId, Stop, TableId, Takeover, limits};
 
 /// The table of the copied sessions, by id.
@@ -20,7 +21,7 @@ const SESSION_TABLE: TableId = ReservedTable::Precopy.id();
 
 // These values determine replicated state. Changing one requires a new level.
 const PAGE_ROWS_MAX: usize = 2048;
-/// The number of applications whose timers are pre-copied. A request has their names in its URL.
+/// The number of applications whose items are pre-copied. A request has their names in its URL.
 const APPLICATIONS_MAX: usize = 32;
 /// The number of an application's own timers in the target above which the source's are copied after the fence.
 const OWN_TIMERS_MAX: usize = 100;
@@ -87,35 +88,35 @@ impl Machine {
         for name in after.applications {
             if self.catalog.precopy.is_some()
                 || !is_provisional
-                || self.set_timers_aside(&name, OWN_TIMERS_MAX, world)?
+                || self.calls.of(&name) == Counts::default() && self.set_timers_aside(&name, OWN_TIMERS_MAX, world)?
             {
                 cursor.applications.insert(name);
             }
         }
         let is_copied = |key: &Bytes| {
             key.len() <= 2 * limits::KEY_BYTES_MAX
-                && application_in(key).is_some_and(|it| cursor.applications.contains(it))
+                && items::application_of(key).is_some_and(|it| cursor.applications.contains(it))
         };
         // Nothing is written before the check, so a later leader finds the same difference.
         let mut changed = BTreeMap::new();
         for change in page.changes.iter().filter(|it| is_copied(&it.key)) {
             let before = match changed.insert(&change.key, change.after.clone()) {
                 Some(earlier) => earlier,
-                None => world.txn.get(TIMER_TABLE, &change.key)?.map(|it| it.document),
+                None => items::load(&self.catalog, &*world.txn, &change.key)?,
             };
-            if before.map(|it| timer_hash(&change.key, &it)) != change.before {
-                let name = application_in(&change.key).unwrap_or_default();
+            if before.map(|it| item_hash(&change.key, &it)) != change.before {
+                let name = items::application_of(&change.key).unwrap_or_default();
                 return Ok(Err(format!(
-                    "a copied timer of {name} has changed in this cluster: start the takeover again"
+                    "a copied timer or call of {name} has changed in this cluster: start the takeover again"
                 )));
             }
         }
         for (key, row) in changed {
-            self.copy_timer_row(key, row.as_ref(), world)?;
+            self.copy_item(key, row.as_ref(), world)?;
         }
         if let Some(start) = page.scan_start {
-            let rows = page.timers.into_iter().filter(|(key, _)| is_copied(key)).collect();
-            cursor.timers = self.replace_timers(
+            let rows = page.items.into_iter().filter(|(key, _)| is_copied(key)).collect();
+            cursor.items = self.replace_items(
                 &cursor,
                 &start[..start.len().min(2 * limits::KEY_BYTES_MAX)],
                 rows,
@@ -140,17 +141,17 @@ impl Machine {
         Ok(Ok(()))
     }
 
-    /// Makes the timers after `start` and up to the cursor equal to `rows`. Returns the key that it has reached, which is an
+    /// Makes the items after `start` and up to the cursor equal to `rows`. Returns the key that it has reached, which is an
     /// earlier one if there is too much to delete.
-    fn replace_timers(
+    fn replace_items(
         &mut self,
         cursor: &Cursor,
         start: &[u8],
         mut rows: BTreeMap<Bytes, Bytes>,
         world: &mut World<'_>,
     ) -> Result<Option<Bytes>, Stop> {
-        let (mut end, mut outdated, mut replaced) = (cursor.timers.clone(), Vec::new(), Vec::new());
-        scan_timers(&*world.txn, &cursor.applications, start, &mut |key, row| {
+        let (mut end, mut outdated, mut replaced) = (cursor.items.clone(), Vec::new(), Vec::new());
+        self.scan_items(&*world.txn, &cursor.applications, start, &mut |key, row| {
             if end.as_ref().is_some_and(|end| key > &end[..]) {
                 return false;
             }
@@ -172,13 +173,13 @@ impl Machine {
             self.forget_failure(key, world)?;
         }
         for key in outdated {
-            self.copy_timer_row(&key, None, world)?;
+            self.copy_item(&key, None, world)?;
         }
         for (key, row) in rows
             .iter()
             .filter(|(key, _)| end.as_ref().is_none_or(|end| *key <= end))
         {
-            self.copy_timer_row(key, Some(row), world)?;
+            self.copy_item(key, Some(row), world)?;
         }
         Ok(end)
     }
@@ -210,14 +211,14 @@ impl Machine {
         self.release_copied_timers(&applications, world)
     }
 
-    /// Deletes a batch of the timers of an aborted takeover, or else of the copies of sessions.
+    /// Deletes a batch of the items of an aborted takeover, or else of the copies of sessions.
     pub(super) fn clean_precopy(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         if let Some(mut copy) = Option::clone(&self.catalog.precopy).filter(|it| it.is_provisional) {
             // A cursor without a history is that of the deletion, which avoids scanning the deleted rows again.
-            let (history, reached) = (copy.cursor.history.take(), copy.cursor.timers.take());
+            let (history, reached) = (copy.cursor.history.take(), copy.cursor.items.take());
             let start = reached.filter(|_| history.is_none()).unwrap_or_default();
-            copy.cursor.timers = self.replace_timers(&copy.cursor, &start, BTreeMap::new(), world)?;
-            if copy.cursor.timers.is_some() {
+            copy.cursor.items = self.replace_items(&copy.cursor, &start, BTreeMap::new(), world)?;
+            if copy.cursor.items.is_some() {
                 self.timer_next = next_due(&*world.txn)?;
                 *self.catalog_mut().precopy = Some(copy);
                 return Ok(());

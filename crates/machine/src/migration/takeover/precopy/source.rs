@@ -4,11 +4,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::PAGE_ROWS_MAX;
+use super::{PAGE_ROWS_MAX, items};
 use crate::migration::model::precopy::{Cursor, Page};
 use crate::state::machine::Machine;
-use crate::tables::model::timers::application_in;
-use crate::tables::timers::scan_timers;
 use crate::{SessionId, StateError, StateRead, limits};
 
 /// The size of a page so far.
@@ -28,13 +26,13 @@ impl Size {
 }
 
 impl Machine {
-    /// Returns the changes since `cursor`. If they all fit, the page continues the scan of the timers and then of the sessions.
+    /// Returns the changes since `cursor`. If they all fit, the page continues the scan of the items and then of the sessions.
     pub(in crate::migration::takeover) fn precopy_page(
         &self,
         cursor: Cursor,
         state: &dyn StateRead,
     ) -> Result<Page, StateError> {
-        let (recent, end) = (&self.tracking.timers, (self.applied().next(), 0));
+        let (recent, end) = (&self.tracking.items, (self.applied().next(), 0));
         let (mut page, size, history) = (
             Page {
                 cursor,
@@ -46,7 +44,7 @@ impl Machine {
         let cursor = &mut page.cursor;
         let is_covered = cursor.applications.is_empty() || recent.start.unwrap_or(end) <= cursor.next;
         if cursor.history != history || !is_covered {
-            (cursor.next, cursor.timers) = (end, Some(Bytes::new()));
+            (cursor.next, cursor.items) = (end, Some(Bytes::new()));
         }
         if cursor.history != history {
             (cursor.history, cursor.sessions, cursor.sessions_since) = (history, Some(SessionId(0)), None);
@@ -55,8 +53,8 @@ impl Machine {
             .changes
             .range(recent.changes.partition_point(|(it, _)| *it < cursor.next)..)
         {
-            let is_copied = application_in(&change.key).is_some_and(|it| cursor.applications.contains(it));
-            if is_copied && cursor.timers.as_ref().is_none_or(|last| change.key <= *last) {
+            let is_copied = items::application_of(&change.key).is_some_and(|it| cursor.applications.contains(it));
+            if is_copied && cursor.items.as_ref().is_none_or(|last| change.key <= *last) {
                 if !size.admits(change.size()) {
                     cursor.next = *position;
                     return Ok(page);
@@ -64,18 +62,18 @@ impl Machine {
                 page.changes.push(change.clone());
             }
         }
-        (cursor.next, page.is_current, page.scan_start) = (end, true, cursor.timers.take());
+        (cursor.next, page.is_current, page.scan_start) = (end, true, cursor.items.take());
         if let Some(start) = &page.scan_start {
-            scan_timers(state, &cursor.applications, start, &mut |key, row| {
+            self.scan_items(state, &cursor.applications, start, &mut |key, row| {
                 if size.admits(key.len() + row.len()) {
-                    page.timers.push((Bytes::copy_from_slice(key), row.clone()));
+                    page.items.push((Bytes::copy_from_slice(key), row.clone()));
                 } else {
-                    cursor.timers = Some(page.timers.last().map_or(start, |(key, _)| key).clone());
+                    cursor.items = Some(page.items.last().map_or(start, |(key, _)| key).clone());
                 }
-                cursor.timers.is_none()
+                cursor.items.is_none()
             })?;
         }
-        if let Some(first) = cursor.sessions.take_if(|_| cursor.timers.is_none()) {
+        if let Some(first) = cursor.sessions.take_if(|_| cursor.items.is_none()) {
             cursor.sessions_since.get_or_insert(self.time());
             for (id, session) in self.sessions.iter_from(Bound::Included(first)) {
                 let session = session.encode_for_transfer();
