@@ -116,6 +116,8 @@ pub struct Machine {
     pub observed: Arc<Mutex<Observed>>,
     /// Whether the machine is powered off.
     pub powered_off: bool,
+    /// Whether the last request was to start the node. It may still be stopping because of an earlier request.
+    pub should_run: bool,
     /// The highest level that the machine's binary supports.
     level_max: Level,
     /// The simulated time that compiling a module takes.
@@ -209,6 +211,9 @@ impl Fleet {
 
     /// Starts a node's process, unless it is already running.
     pub fn start(&mut self, number: Number) {
+        if let Some(machine) = self.machine_mut(number) {
+            machine.should_run = true;
+        }
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
         let (bucket, tier, endpoints) = (self.bucket.clone(), self.tier.clone(), self.endpoints);
@@ -313,8 +318,9 @@ impl Fleet {
     }
 
     /// Asks a node's process to stop, as with SIGTERM.
-    pub fn request_stop(&self, number: Number) {
-        if let Some(machine) = self.machine(number) {
+    pub fn request_stop(&mut self, number: Number) {
+        if let Some(machine) = self.machine_mut(number) {
+            machine.should_run = false;
             machine.stop.notify_one();
         }
     }
@@ -404,6 +410,7 @@ impl Machine {
             incarnation: None,
             observed: Arc::default(),
             powered_off: false,
+            should_run: false,
             level_max: LEVEL_MAX,
             compile_time: Duration::ZERO,
             incarnations: 0,

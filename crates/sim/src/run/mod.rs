@@ -443,8 +443,8 @@ impl Run {
             let what = format!("node {number} exited unexpectedly: {reason}");
             return Err(("no unexpected exits", what));
         }
-        // After the faults have ended, a node that was still stopping on request must be restarted too.
-        if reason.is_some() || machine.powered_off || self.faults_ended {
+        // A node that was still stopping when it was started, or when the faults ended, must be restarted too.
+        if reason.is_some() || machine.powered_off || machine.should_run || self.faults_ended {
             self.to_start.push((self.world.now() + RESTART_DELAY, number));
         }
         // Only a node that has lost its vote at level 1 asks for an operator.
