@@ -280,9 +280,14 @@ pub enum TakeoverStep {
         /// Whether the source has confirmed that it lifted the fence and continues to serve.
         lifted: bool,
     },
-    /// A page of timers and sessions, which continues the pre-copy at `after`.
-    Precopy { after: Cursor, page: Box<Page> },
-    /// Deletes a batch of the rows that the pre-copy of an ended takeover has left.
+    /// A page that continues the pre-copy at `after`.
+    Precopy {
+        after: Cursor,
+        page: Box<Page>,
+        /// The source's fence, which is recorded if this page completes the copy up to it.
+        fence: Option<Index>,
+    },
+    /// Adopts or deletes a batch of the rows that the pre-copy of an ended takeover has left.
     Clean,
 }
 variants!(TakeoverStep {
@@ -290,7 +295,7 @@ variants!(TakeoverStep {
     2 Carry { time, predecessors, after, rows, all },
     3 Open { fence, forced },
     4 Fail { reason, lifted },
-    5 Precopy { after, page },
+    5 Precopy { after, page, fence },
     6 Clean {},
 });
 

@@ -65,6 +65,12 @@ impl Cursor {
         self.history.is_some() && self.items.is_none() && self.sessions.is_none()
     }
 
+    /// Returns whether the copy includes the changes of the source's entries up to `index`.
+    #[must_use]
+    pub fn covers(&self, index: Index) -> bool {
+        self.is_scanned() && self.next.0 > index
+    }
+
     /// Returns the key with which the source's client state yields the next [`Page`], as its only row.
     #[must_use]
     pub fn page_request(&self) -> Vec<u8> {
@@ -137,14 +143,6 @@ impl Codec for Box<Page> {
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         Page::decode(reader).map(Box::new)
-    }
-}
-
-impl Page {
-    /// Returns whether a copy that has reached `cursor` is complete without this page.
-    #[must_use]
-    pub fn confirms(&self, cursor: &Cursor) -> bool {
-        cursor.is_scanned() && self.is_current && self.changes.is_empty() && self.scan_start.is_none()
     }
 }
 

@@ -224,18 +224,19 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let (catalog, is_known) = (self.catalog.clone(), |fence| takeover.fence == Some(fence));
-        let may_carry = takeover.fence.is_some() && catalog.precopied(id).is_none_or(|it| it.is_scanned());
         match step {
-            TakeoverStep::Precopy { after, page } if catalog.precopy_cursor(id, takeover).as_ref() == Some(&after) => {
+            TakeoverStep::Precopy { after, page, fence }
+                if catalog.precopy_cursor(id, takeover).as_ref() == Some(&after) =>
+            {
                 if let Err(reason) = self.apply_precopy((id, takeover), after, *page, world)? {
                     return Ok(refused("takeover_invalid", reason));
                 }
+                if let Some(fence) = fence.filter(|it| self.may_record_fence(id, takeover, *it)) {
+                    self.record_fence(id, fence, index);
+                }
             }
-            // Another cluster may have taken over from this one since the plan was made.
-            TakeoverStep::Fenced { fence }
-                if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
-            {
-                self.record_fence(id, fence, index);
+            TakeoverStep::Fenced { fence } if self.may_record_fence(id, takeover, fence) => {
+                self.record_fence(id, fence, index)
             }
             TakeoverStep::Fenced { fence } if is_known(fence) => {}
             TakeoverStep::Carry {
@@ -244,7 +245,7 @@ impl Machine {
                 after,
                 rows,
                 all,
-            } if may_carry && !takeover.has_client_state && is_next_page(takeover, &after) => {
+            } if takeover.fence.is_some() && !takeover.has_client_state && is_next_page(takeover, &after) => {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
@@ -277,6 +278,14 @@ impl Machine {
         }
         self.catalog.debug_check_serving(index);
         Ok(Decision::Done { index })
+    }
+
+    fn may_record_fence(&self, id: ChangeId, takeover: &Takeover, fence: Index) -> bool {
+        takeover.fence.is_none()
+            // Another cluster may have taken over from this one since the plan was made.
+            && self.catalog.cluster.service.serving.is_unchanged(&takeover.before)
+            // A recorded fence permits a forced takeover, which would run an outdated timer a second time.
+            && self.catalog.precopied(id).is_none_or(|it| it.covers(fence))
     }
 
     fn record_fence(&mut self, id: ChangeId, fence: Index, index: Index) {

@@ -17,7 +17,7 @@ use machine::{Catalog, ChangeId, ClientStatePage, Index, Takeover, TakeoverStep}
 use tracing::debug;
 
 use super::assessment::Assessment;
-use super::precopy::Progress;
+
 use super::streams::{self, StreamEnd};
 use super::{Attempt, StepError, StepOutcome, TakeoverDriver, repair_error, request};
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_PAUSE};
@@ -144,12 +144,6 @@ impl TakeoverDriver {
         if takeover.has_client_state {
             return Ok(());
         }
-        while self.precopy(id, source).await? != Progress::Current {
-            if has_resumed(source).await {
-                return Err(StepError::Lifted(expired_hold(catalog, takeover)));
-            }
-        }
-        let catalog = &*self.watch.catalog();
         let mut after = takeover.last.clone();
         let mut page = self.read_client_state(catalog, takeover, source, &after).await?;
         while page.more {
@@ -230,7 +224,7 @@ pub(super) async fn has_resumed(source: &Admin) -> bool {
 }
 
 /// Explains why the takeover was not complete when the source lifted its fence.
-fn expired_hold(catalog: &Catalog, takeover: &Takeover) -> String {
+pub(super) fn expired_hold(catalog: &Catalog, takeover: &Takeover) -> String {
     let mut migrations = catalog.migrations_from(takeover.plan.cluster);
     match migrations.find(|(.., migration)| !migration.source_error.is_empty()) {
         Some((id, _, migration)) => format!("migration {id} is blocked: {}", migration.source_error),

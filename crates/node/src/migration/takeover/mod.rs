@@ -200,7 +200,7 @@ impl TakeoverDriver {
             let repaired = self.repair_expiries(assessment, source).await;
             attempt.outdated = Some(repaired.map_err(repair_error)?);
         }
-        let (progress, now) = (self.precopy(id, source).await?, self.watch.now());
+        let (progress, now) = (self.precopy(id, source, None).await?, self.watch.now());
         if let Progress::Scanning(key) = &progress
             && *key > attempt.scanned
         {
@@ -228,7 +228,7 @@ impl TakeoverDriver {
         let handover = request(catalog, takeover, id, HandoverStepName::Fence);
         let fence = Index(source.hand_over(&handover).await.map_err(source_error)?.index);
         attempt.last_checked = self.watch.now();
-        self.record_step(id, TakeoverStep::Fenced { fence }).await
+        self.record_fence(catalog, (id, takeover), fence, source).await
     }
 
     /// Fails if the findings prevent the takeover. If it has to wait for one of them, pauses and returns false.

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use client::Admin;
+use client::wire::HandoverStepName;
 use machine::log::codec::Codec;
 use machine::migration::model::precopy::Page;
-use machine::{ChangeId, ClientStatePage, TakeoverStep};
+use machine::{Catalog, ChangeId, ClientStatePage, Index, Stage, Takeover, TakeoverStep};
 
-use super::{StepError, TakeoverDriver};
+use super::fenced::{expired_hold, has_resumed};
+use super::{StepError, StepOutcome, TakeoverDriver, request};
 use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
@@ -20,8 +22,48 @@ pub(super) enum Progress {
 }
 
 impl TakeoverDriver {
+    /// Copies the last changes of the fenced source, and records its fence.
+    pub(super) async fn record_fence(
+        &self,
+        catalog: &Catalog,
+        (id, takeover): (ChangeId, &Takeover),
+        fence: Index,
+        source: &Admin,
+    ) -> StepOutcome {
+        if self.watch.catalog().precopied(id).is_none() {
+            return self.record_step(id, TakeoverStep::Fenced { fence }).await;
+        }
+        let outcome = loop {
+            match self.precopy(id, source, Some(fence)).await {
+                Ok(Progress::Current) => break Ok(()),
+                Err(StepError::Refused(reason)) => break Err(StepError::Refused(reason)),
+                _ if has_resumed(source).await => return Err(StepError::Lifted(expired_hold(catalog, takeover))),
+                progress => drop(progress?),
+            }
+        };
+        // An abort lifts only a recorded fence. If this request fails, the hold time ends the fence.
+        let is_aborted = self
+            .watch
+            .catalog()
+            .changes
+            .get(&id)
+            .is_some_and(|it| it.stage == Stage::Aborted);
+        if outcome.is_err() || is_aborted {
+            self.remote.gate.confirm().await?;
+            let mut lift = request(catalog, takeover, id, HandoverStepName::Lift);
+            lift.fence = Some(fence.0);
+            source.hand_over(&lift).await.ok();
+        }
+        outcome
+    }
+
     /// Copies one page.
-    pub(super) async fn precopy(&self, id: ChangeId, source: &Admin) -> Result<Progress, StepError> {
+    pub(super) async fn precopy(
+        &self,
+        id: ChangeId,
+        source: &Admin,
+        fence: Option<Index>,
+    ) -> Result<Progress, StepError> {
         let catalog = self.watch.catalog();
         let takeover = catalog
             .takeover()
@@ -38,12 +80,9 @@ impl TakeoverDriver {
             (None, None) => return Ok(Progress::Current),
             (None, Some(_)) => return Err(StepError::Refused("the source no longer serves its timers".to_owned())),
         };
-        // Before the fence, even an empty page is recorded, so that the cursor stays within the source's recent changes.
-        if takeover.fence.is_some() && page.confirms(&after) {
-            return Ok(Progress::Current);
-        }
+        // Even an empty page is recorded, so that the cursor stays within the source's recent changes.
         let is_current = page.is_current;
-        let is_applied = self.try_step(id, TakeoverStep::Precopy { after, page }).await?;
+        let is_applied = self.try_step(id, TakeoverStep::Precopy { after, page, fence }).await?;
         // The catalog must show the result of the page.
         self.reads.fresh().await?;
         Ok(match self.watch.catalog().precopied(id) {

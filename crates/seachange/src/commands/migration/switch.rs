@@ -196,7 +196,7 @@ pub(super) async fn wait(
                     has_warned = true;
                     output::progress(format!(
                         "The other cluster has paused and is not responding; retrying. Only if it is permanently \
-                             lost, run: seachange migrate switch --force --from {}\nIts last timers and calls may then run again.",
+                             lost, run: seachange migrate switch --force --from {}",
                         found.from.join(",")
                     ));
                 }

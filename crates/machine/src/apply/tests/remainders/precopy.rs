@@ -106,7 +106,11 @@ impl Cutover {
             .precopy_cursor(self.change, self.target.catalog().takeover()?.1)
             .unwrap();
         let page = Box::<precopy::Page>::from_bytes(&self.read(&after.page_request())[0].value).unwrap();
-        (!page.confirms(&after)).then_some(TakeoverStep::Precopy { after, page })
+        (!after.covers(self.source.run.machine.applied())).then_some(TakeoverStep::Precopy {
+            after,
+            page,
+            fence: None,
+        })
     }
 
     fn catch_up(&mut self) {
@@ -118,8 +122,8 @@ impl Cutover {
     /// Completes the takeover with one page and one activation. Returns the number of rows in that page.
     fn open(&mut self) -> usize {
         let (fence, after) = (self.source.run.machine.applied(), Bytes::new());
-        self.step(TakeoverStep::Fenced { fence });
         self.catch_up();
+        self.step(TakeoverStep::Fenced { fence });
         let rows = self.read(
             &self
                 .target
@@ -205,6 +209,31 @@ fn copies_run_only_after_the_takeover() {
         );
         assert_eq!(timers(&it.target).is_empty(), !succeeds);
     }
+}
+
+#[test]
+fn forced_takeover_repeats_no_timer() {
+    let mut it = Cutover::new(json!([]));
+    it.source.write(json!([timer("once", 5000)]));
+    it.catch_up();
+    it.source.run_timers(5000);
+    let fence = it.source.run.machine.applied();
+    for step in [
+        TakeoverStep::Fenced { fence },
+        TakeoverStep::Open { fence, forced: true },
+    ] {
+        assert_rejected(&it.try_step(step), "takeover_passed", "stale");
+    }
+    let Some(TakeoverStep::Precopy { after, page, .. }) = it.next_page() else {
+        panic!("the copy is outdated")
+    };
+    it.step(TakeoverStep::Precopy {
+        after,
+        page,
+        fence: Some(fence),
+    });
+    it.step(TakeoverStep::Open { fence, forced: true });
+    assert!(timers(&it.target) == timers(&it.source));
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::index_offset::FIRST_KEY;
 use crate::calls::Counts;
 use crate::command::run::replace_row;
 use crate::migration::model::precopy::{Cursor, Page, Precopy, item_hash};
@@ -39,12 +38,8 @@ impl Catalog {
     /// Returns the cursor with which a takeover can begin or continue its pre-copy.
     #[must_use]
     pub fn precopy_cursor(&self, change: ChangeId, takeover: &Takeover) -> Option<Cursor> {
-        let has_ended = takeover.has_client_state
-            || takeover.decided
-            || takeover.giving_up.is_some()
-            || &takeover.last[..] > FIRST_KEY;
         if self.precopy.is_some() || takeover.fence.is_some() || !self.has(Feature::Precopy) {
-            return self.precopied(change).filter(|_| !has_ended).cloned();
+            return self.precopied(change).filter(|_| takeover.fence.is_none()).cloned();
         }
         // Nothing may set the timers of these applications here. The host itself sets those of collections.
         let migrations = self.migrations_from(takeover.plan.cluster).filter(|(id, _, it)| {
