@@ -272,6 +272,21 @@ impl Client {
         result
     }
 
+    /// Like [`Client::get`], but returns the document in the layout of the application version that the caller was built for.
+    ///
+    /// # Errors
+    /// See [`Client::get`]. The code is `unknown_table` if that layout is no longer available. Nodes up to 0.3.0 reject this read.
+    pub async fn get_for_version(
+        &self,
+        (application, version): (&str, u32),
+        table: &str,
+        key: impl AsRef<[u8]>,
+        consistency: Consistency,
+    ) -> Result<(u64, Option<Bytes>), Error> {
+        self.get(application, &format!("{table}@{version}"), key, consistency)
+            .await
+    }
+
     /// Returns the counters of this client and all its clones.
     #[must_use]
     pub fn counts(&self) -> Counts {

@@ -169,7 +169,7 @@ impl Edge {
             topics: options.topics,
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),
-            layout_readers: Default::default(),
+            layout_readers: frames.layout_readers.clone(),
             draining: server.draining.clone(),
             stopping: server.stopping.clone(),
             binary: options.binary,

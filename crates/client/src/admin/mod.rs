@@ -12,10 +12,13 @@ mod peer;
 mod plans;
 mod records;
 mod remainders;
+mod rows;
 mod takeover_dry_run;
 mod timers;
 mod topic;
 mod topic_migration;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
@@ -25,15 +28,14 @@ use sha2::{Digest as _, Sha256};
 use crate::feeds::{ChangeWatch, Events, RowChanges, Watch};
 use crate::http::{Http, HttpRequest, RetryPolicy, escape, query_string};
 use crate::wire::{
-    ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, Blob, ChangeList, ChangeRecord,
+    ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, ChangeList, ChangeRecord,
     ChangeSummaryList, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
     ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, ErrorInfo, FeedSwitched,
-    Health, IndexRowsParameters, LevelDecided, LevelInfo, LevelResponse, MemberList, MemberRequest, MemberUpdated,
-    MembersDryRun, MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest,
-    RemovalRequest, RowAnswer, RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest,
-    SkipDecided, SkipRequest, SkippedList, SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed,
-    TRACE_HEADER, TableList, TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord,
-    WithoutRequest,
+    Health, LevelDecided, LevelInfo, LevelResponse, MemberList, MemberRequest, MemberUpdated, MembersDryRun,
+    MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest, RemovalRequest,
+    RowChangesParameters, Rows, SettingChanged, SettingList, SettingRequest, SkipDecided, SkipRequest, SkippedList,
+    SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER, TableList, TablePurged,
+    TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
 };
 use crate::{Error, Options};
 
@@ -41,6 +43,8 @@ use crate::{Error, Options};
 #[derive(Debug, Clone)]
 pub struct Admin {
     http: Http,
+    /// The version in whose layout each application is read.
+    versions: BTreeMap<String, u32>,
 }
 
 impl Admin {
@@ -51,6 +55,7 @@ impl Admin {
     pub fn new(environment: Environment, options: Options) -> Result<Admin, Error> {
         Ok(Admin {
             http: Http::new(environment, options)?,
+            versions: BTreeMap::new(),
         })
     }
 
@@ -61,13 +66,17 @@ impl Admin {
     pub fn at(&self, address: impl Into<String>) -> Result<Admin, Error> {
         Ok(Admin {
             http: self.http.at(address)?,
+            versions: self.versions.clone(),
         })
     }
 
     /// Returns a client whose calls are handled by this cluster, even if another cluster has taken over from it.
     #[must_use]
     pub fn here(&self) -> Admin {
-        Admin { http: self.http.here() }
+        Admin {
+            http: self.http.here(),
+            versions: self.versions.clone(),
+        }
     }
 
     /// Returns the underlying HTTP client.
@@ -497,97 +506,6 @@ impl Admin {
         self.http
             .post_json(&format!("/v1/changes/{id}/{step}"), &StepRequest { reason })
             .await
-    }
-
-    /// Returns one row.
-    ///
-    /// # Errors
-    /// See [`Http::send`]. The code is `row_not_found` if the row does not exist.
-    pub async fn get_row(
-        &self,
-        application: &str,
-        table: &str,
-        key: impl AsRef<[u8]>,
-        consistency: Consistency,
-    ) -> Result<RowAnswer, Error> {
-        let query = query_string(&[("consistency", Some(consistency.to_string()))]);
-        let (application, table, key) = (escape(application), escape(table), escape(key));
-        let path = format!("/v1/apps/{application}/tables/{table}/rows/{key}{query}");
-        self.http.get_json(&path).await
-    }
-
-    /// Stores a blob of up to 16 MiB, to which a command of the application can then refer.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn store_blob(&self, application: &str, media: &str, bytes: impl Into<Bytes>) -> Result<Blob, Error> {
-        let path = format!("/v1/apps/{}/blobs", escape(application));
-        let request = HttpRequest::post(path, bytes);
-        self.http.call(request.header("content-type", media)).await
-    }
-
-    /// Returns the blob to which a field of a row refers.
-    ///
-    /// # Errors
-    /// See [`Http::send`]. The code is `row_not_found` if the field does not refer to a blob.
-    pub async fn get_blob(
-        &self,
-        (application, table): (&str, &str),
-        key: impl AsRef<[u8]>,
-        field: &str,
-        consistency: Consistency,
-    ) -> Result<Bytes, Error> {
-        let query = query_string(&[("consistency", Some(consistency.to_string()))]);
-        let [application, table, field] = [application, table, field].map(escape);
-        let path = format!(
-            "/v1/apps/{application}/tables/{table}/rows/{}/blobs/{field}{query}",
-            escape(key)
-        );
-        Ok(self.http.send(&HttpRequest::get(path)).await?.body)
-    }
-
-    /// Returns a page of rows in key order.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn scan_rows(&self, application: &str, table: &str, parameters: &RowsParameters) -> Result<Rows, Error> {
-        let query = query_string(&[
-            ("prefix", parameters.prefix.clone()),
-            ("start", parameters.start.clone()),
-            ("end", parameters.end.clone()),
-            ("limit", parameters.limit.map(|limit| limit.to_string())),
-            ("reverse", parameters.reverse.then(|| "true".to_owned())),
-            ("cursor", parameters.cursor.clone()),
-            ("consistency", Some(parameters.consistency.to_string())),
-        ]);
-        let (application, table) = (escape(application), escape(table));
-        let path = format!("/v1/apps/{application}/tables/{table}/rows{query}");
-        self.http.get_json(&path).await
-    }
-
-    /// Returns a page of rows in the order of a secondary index.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn scan_index(
-        &self,
-        application: &str,
-        (table, index): (&str, &str),
-        parameters: &IndexRowsParameters,
-    ) -> Result<Rows, Error> {
-        let query = query_string(&[
-            ("equals", parameters.equals.clone()),
-            ("prefix", parameters.prefix.clone()),
-            ("start", parameters.start.clone()),
-            ("end", parameters.end.clone()),
-            ("limit", parameters.limit.map(|limit| limit.to_string())),
-            ("reverse", parameters.reverse.then(|| "true".to_owned())),
-            ("cursor", parameters.cursor.clone()),
-            ("consistency", Some(parameters.consistency.to_string())),
-        ]);
-        let [application, table, index] = [application, table, index].map(escape);
-        let path = format!("/v1/apps/{application}/tables/{table}/indexes/{index}/rows{query}");
-        self.http.get_json(&path).await
     }
 
     /// Follows a table's feed: its rows, and every change from the requested position on. Connects on the first call to

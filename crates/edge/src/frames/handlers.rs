@@ -16,6 +16,7 @@ use crate::authenticator::AuthenticatedClient;
 use crate::codes::{self, ApiError};
 use crate::routing::successor;
 use crate::server::error::error_frame;
+use crate::service::layouts::ClientVersion;
 use crate::telemetry::CompletedCommand;
 
 /// Responses, each paired with the correlation id of its request.
@@ -197,7 +198,8 @@ impl Frames {
     /// Reads one row. If no leader can confirm the read, it fails immediately and the client retries here or on another
     /// node.
     async fn get(&self, get: Get, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
-        let permission = Action::within(Right::Read, &get.application, &get.table);
+        let (table, version) = ClientVersion::split(&get.table, &client.principal);
+        let permission = Action::within(Right::Read, &get.application, table);
         self.require(client, &permission)?;
         let quotas = &self.authenticator.quotas;
         let _permit = quotas.acquire(client, 1, 0, &self.cluster.catalog()).await?;
@@ -207,11 +209,11 @@ impl Frames {
         } else {
             Consistency::Linearizable
         };
-        let read = Read::Get {
+        let read = version.in_layout(Read::Get {
             application: get.application.clone(),
-            table: get.table.clone(),
+            table: table.to_owned(),
             key: get.key,
-        };
+        });
         let limit = self.server.limits.request_time_max;
         let catalog = || self.cluster.catalog();
         let job = async {
@@ -233,6 +235,10 @@ impl Frames {
         };
         let response = timeout(&self.server.environment, limit, job).await;
         self.authenticator.recheck(client, &permission)?;
+        if let Ok(Ok(_)) = response {
+            let (readers, environment) = (&self.layout_readers, &self.server.environment);
+            version.record(readers, &*self.cluster, (&get.application, table), environment);
+        }
         match response {
             // The read may have started after another cluster took over, but before this node learned of the takeover.
             Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),

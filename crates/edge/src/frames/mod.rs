@@ -26,6 +26,7 @@ use crate::routing::successor;
 use crate::server::connection::Backend;
 use crate::server::error::ConnectionError;
 use crate::server::listener::Server;
+use crate::service::layouts::Readers;
 use crate::telemetry::RouteMetrics;
 use handshake::FramedConnection;
 
@@ -44,6 +45,7 @@ pub(crate) struct Frames {
     submits: Arc<RouteMetrics>,
     sessions: Arc<RouteMetrics>,
     gets: Arc<RouteMetrics>,
+    pub layout_readers: Arc<Readers>,
 }
 
 impl Backend for Frames {
@@ -68,6 +70,7 @@ impl Frames {
         authenticator: Arc<Authenticator>,
     ) -> Self {
         Frames {
+            layout_readers: Arc::default(),
             submits: server.metrics.route(SUBMIT),
             sessions: server.metrics.route(OPEN_SESSION),
             gets: server.metrics.route(GET),

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use machine::{Catalog, Consistency, ExpectedLayout, Read, ReadResponse, Requester, Version};
+use environment::Environment;
+use machine::{Catalog, Cluster, Consistency, ExpectedLayout, Read, ReadResponse, Requester, Version};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -53,27 +54,59 @@ impl utoipa::IntoParams for ClientVersion {
 }
 
 impl ClientVersion {
-    /// Performs a get or a scan in the client's layout, and records the client if it is older than an open change.
+    /// Splits the `TABLE@VERSION` of the binary protocol, whose frames have no field for a version.
+    pub fn split<'t>(table: &'t str, principal: &Requester) -> (&'t str, ClientVersion) {
+        match table
+            .split_once('@')
+            .and_then(|(name, version)| Some((name, version.parse().ok()?)))
+        {
+            Some((name, version)) => (name, ClientVersion(Some((Version(version), principal.clone())))),
+            None => (table, ClientVersion(None)),
+        }
+    }
+
+    /// Performs a get or a scan in the client's layout.
     pub async fn read(&self, api: &Api, read: Read, consistency: Consistency) -> Result<ReadResponse, ApiError> {
-        let (Some((version, principal)), Read::Get { application, table, .. } | Read::Scan { application, table, .. }) =
-            (&self.0, &read)
+        let (Some(_), Read::Get { application, table, .. } | Read::Scan { application, table, .. }) = (&self.0, &read)
         else {
             return api.read(read, consistency).await;
+        };
+        let response = api.read(self.in_layout(read.clone()), consistency).await?;
+        self.record(
+            &api.layout_readers,
+            &*api.cluster,
+            (application, table),
+            &api.environment,
+        );
+        Ok(response)
+    }
+
+    pub fn in_layout(&self, read: Read) -> Read {
+        let Some((version, principal)) = &self.0 else {
+            return read;
         };
         let layout = ExpectedLayout {
             version: *version,
             caller: principal.caller.clone(),
         };
-        let response = api
-            .read(
-                Read::InLayout {
-                    read: Box::new(read.clone()),
-                    layout,
-                },
-                consistency,
-            )
-            .await?;
-        let catalog = api.cluster.catalog();
+        Read::InLayout {
+            read: Box::new(read),
+            layout,
+        }
+    }
+
+    /// Records a successful read if the client is older than an open change.
+    pub fn record(
+        &self,
+        readers: &Readers,
+        cluster: &dyn Cluster,
+        (application, table): (&str, &str),
+        environment: &Environment,
+    ) {
+        let Some((version, principal)) = &self.0 else {
+            return;
+        };
+        let catalog = cluster.catalog();
         if let Some((.., upgrade)) = catalog.running_change(application)
             && Some(*version) <= upgrade.from
         {
@@ -85,12 +118,10 @@ impl ClientVersion {
                 principal: principal.name().to_owned(),
                 host,
                 version: version.0,
-                table: table.clone(),
+                table: table.to_owned(),
             };
-            api.layout_readers
-                .record(&catalog, application, reader, api.environment.clock.wall_ms());
+            readers.record(&catalog, application, reader, environment.clock.wall_ms());
         }
-        Ok(response)
     }
 }
 

@@ -41,3 +41,46 @@ async fn old_layout_needs_its_source_tables() {
         "layout_unavailable"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rust_clients_name_their_version() {
+    let (cluster, _) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.install("resources-1");
+    line.ok(&[
+        "send",
+        "resources",
+        "import",
+        r#"[{"id": "a", "kind": "server", "properties": {"zone": "east"}}]"#,
+    ]);
+    line.ok(&["app", "upgrade", "resources", &app("resources-2").display().to_string()]);
+    let (environment, options) = (
+        environment::real::environment(),
+        client::Options::new(cluster.addresses()),
+    );
+    let client = client::Client::connect(environment.clone(), options.clone()).unwrap();
+    let admin = client::Admin::new(environment, options).unwrap();
+    let get = |version| client.get_for_version(("resources", version), "resources", "a", Default::default());
+    for version in [1, 2] {
+        assert_eq!(
+            format!("{:?}", get(version).await.unwrap()).contains("east"),
+            version == 1
+        );
+    }
+    let change = line.last_change().id;
+    let preview = admin.preview_finalize(change, &Default::default()).await.unwrap();
+    assert_mentions(&preview.warnings.concat(), &["version 1"]);
+    for name in ["resources", "other"] {
+        let rows = admin
+            .for_version(name, 1)
+            .scan_rows("resources", "resources", &Default::default())
+            .await
+            .unwrap();
+        assert_eq!(
+            serde_json::to_string(&rows).unwrap().contains("east"),
+            name == "resources"
+        );
+    }
+    line.ok(&["change", "finalize", &change.to_string()]);
+    assert_eq!(get(1).await.unwrap_err().code(), client::wire::Code::UnknownTable);
+}
