@@ -13,8 +13,8 @@ use crate::state::effects::Effects;
 use crate::state::machine::Machine;
 use crate::tables::model::timers::{TIMER_TABLE, expiring_row, key_of, owner_of_rows};
 use crate::{
-    Catalog, Decision, Feature, Feed, Index, Offset, Row, Shape, StateError, StateRead, SwitchFeed, TableId, TimeMs,
-    feed_of, refused,
+    Catalog, Decision, Feature, Feed, Index, Offset, Rename, Row, Shape, StateError, StateRead, SwitchFeed, TableId,
+    TimeMs, feed_of, refused,
 };
 
 /// The value of a feed event. The event's key is the row's key.
@@ -71,11 +71,15 @@ impl Catalog {
     /// now refers to a different table, its feed restarts at `index`, and readers must read the rows again.
     pub(crate) fn rebind_feeds(&mut self, application: &str, index: Index) {
         let tables = self.applications.get(application).map(|known| &known.tables);
+        let renames = self.renames.get(application).map_or(&[][..], Vec::as_slice);
         let Some((feeds, tables)) = self.feeds.get_mut(application).zip(tables) else {
             return;
         };
-        let follow = |(id, feed): (TableId, Feed)| match tables.get(&feed.table) {
-            Some(now) if *now != id => (*now, Feed { since: index, ..feed }),
+        let follow = |(id, feed): (TableId, Feed)| match tables
+            .get(&feed.table)
+            .map(|now| feed_id(renames, &feed.table, *now))
+        {
+            Some(now) if now != id => (now, Feed { since: index, ..feed }),
             Some(_) | None => (id, feed),
         };
         *feeds = std::mem::take(feeds).into_iter().map(follow).collect();
@@ -96,6 +100,7 @@ impl Machine {
             return Decision::Done { index };
         }
         if *on {
+            let id = feed_id(self.catalog.renames_of(application), table, id);
             let feeds = self.catalog_mut().feeds.entry(application.clone()).or_default();
             let (table, since) = (table.clone(), index);
             feeds.insert(id, Feed { table, since });
@@ -133,11 +138,16 @@ impl Machine {
             return Ok(Vec::new());
         };
         let has_expiry = self.catalog.has(Feature::VerifiedMigrations);
+        let renames = self.catalog.renames_of(application);
+        let feeds_of = |id| {
+            let others = renames.iter().filter(move |it| it.table == id).map(|it| it.feed);
+            others.chain([id]).filter_map(|id| feeds.get(&id))
+        };
         let mut changes = Vec::new();
         for (id, key, row) in effects.writes.all() {
             let (id, key, row) = match expiring_row(key).filter(|_| has_expiry && id == TIMER_TABLE) {
                 Some((table, row_key))
-                    if feeds.contains_key(&table) && effects.writes.get(table, row_key).is_none() =>
+                    if feeds_of(table).next().is_some() && effects.writes.get(table, row_key).is_none() =>
                 {
                     // Only the expiry time was written.
                     let stored = state.get(table, row_key)?;
@@ -148,9 +158,9 @@ impl Machine {
                 }
                 _ => (id, key, row.clone()),
             };
-            let Some(feed) = feeds.get(&id) else {
+            if feeds_of(id).next().is_none() {
                 continue;
-            };
+            }
             // Deleting a row that does not exist is not a change.
             if row.is_none() && state.get(id, key)?.is_none() {
                 continue;
@@ -170,11 +180,21 @@ impl Machine {
                 document: row.map(|row| row.document),
                 expires_at,
             };
-            let stream = feed_of(application, &feed.table);
-            changes.push((stream, Bytes::copy_from_slice(key), change.to_bytes()));
+            for feed in feeds_of(id) {
+                let stream = feed_of(application, &feed.table);
+                changes.push((stream, Bytes::copy_from_slice(key), change.to_bytes()));
+            }
         }
         Ok(changes)
     }
+}
+
+/// Returns the id under which the feed of a table's name is stored.
+fn feed_id(renames: &[Rename], name: &str, table: TableId) -> TableId {
+    renames
+        .iter()
+        .find(|it| it.table == table && it.spec.to == name)
+        .map_or(table, |it| it.feed)
 }
 
 fn expiry_of(timer: Option<&Row>) -> Option<TimeMs> {

@@ -167,6 +167,7 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
                 change,
                 spec: (*spec).clone(),
                 table,
+                feed: new_table(),
             });
             continue;
         }
@@ -196,12 +197,12 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
             samples: Vec::new(),
         });
     }
+    let links = (!moves.is_empty()).then(new_table);
+    catalog.table_next = next;
     if !renamed.is_empty() {
         catalog.renames.insert(name.to_owned(), renamed);
     }
-    if !moves.is_empty() {
-        let links = new_table();
-        catalog.table_next = next;
+    if let Some(links) = links {
         start(catalog, name, (change, to), moves, links);
     }
 }

@@ -1,8 +1,10 @@
 //! Moves that only rename a table. The new name refers to the existing table, so nothing is copied.
 
+use crate::tables::remainders::Store;
+use crate::tables::remainders::stores::stores_mut;
 use crate::{Catalog, Contract, Feature, Manifest, PlanApplication, Safeguards, TableId, TableMove};
 
-/// Returns the table of a move that only renames it. Conversions, remainders, feeds and journals refer to a table by its name,
+/// Returns the table of a move that only renames it. Conversions, reverted values and journals refer to a table by its name,
 /// so a table that has any of them is copied.
 pub(super) fn renamed_table(
     catalog: &Catalog,
@@ -28,13 +30,14 @@ pub(super) fn renamed_table(
             .into_iter()
             .eq([target.shape])
         && catalog.row_schema(name, before.version, &one.from) == contract.and_then(|it| it.row_schemas.get(&one.to));
+    let is_affected = |it: &Store| {
+        !it.is_displaced() && (it.rows_of() == Some(id) || it.has_source(id) || it.has_reverted_step_from(id))
+    };
     let is_referenced = catalog
         .stores(name)
         .iter()
-        .any(|it| it.rows_of() == Some(id) || it.table == one.to)
-        || catalog.feed(name, &one.from).is_some()
-        || catalog.journals.contains_key(name)
-        || catalog.origins.values().any(|it| it.application == *name);
+        .any(|it| it.table == one.to || is_affected(it))
+        || catalog.journals.contains_key(name);
     (catalog.has(Feature::Steps) && is_rename && !is_referenced).then_some(id)
 }
 
@@ -77,8 +80,14 @@ pub(super) fn end(catalog: &mut Catalog, name: &str) {
         indexes
             .filter(|it| it.rows_of == rename.table)
             .for_each(|it| it.spec.table.clone_from(kept));
+        for store in stores_mut(catalog, name).filter(|it| it.rows_of() == Some(rename.table)) {
+            store.table.clone_from(kept);
+        }
         if let Some(feeds) = catalog.feeds.get_mut(name) {
             feeds.retain(|_, feed| feed.table != *other);
+            if let Some(feed) = feeds.remove(&rename.feed) {
+                feeds.insert(rename.table, feed);
+            }
         }
         catalog.feeds.retain(|_, feeds| !feeds.is_empty());
     }

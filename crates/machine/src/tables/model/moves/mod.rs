@@ -48,8 +48,15 @@ pub struct Rename {
     pub(crate) change: ChangeId,
     pub(crate) spec: TableMove,
     pub(crate) table: TableId,
+    /// The id under which the feed of the new name is stored, because both names can have one.
+    pub feed: TableId,
 }
-record!(Rename { change, spec, table });
+record!(Rename {
+    change,
+    spec,
+    table,
+    feed
+});
 
 /// The moves of one change.
 #[derive(Debug, Clone, PartialEq, Eq)]

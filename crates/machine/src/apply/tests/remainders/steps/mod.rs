@@ -432,3 +432,31 @@ fn rename_copies_nothing() {
     );
     assert_eq!(shop.run.rows.rows, stored);
 }
+
+#[test]
+fn both_names_of_a_rename_have_feeds() {
+    for (step, expected) in [(Step::Finalize, [1, 2]), (Step::Revert, [2, 1])] {
+        let mut shop = shop();
+        let follow = |shop: &mut Shop, table: &str| {
+            let (application, table) = ("notes".into(), table.into());
+            shop.run.control(Body::SwitchFeed(crate::SwitchFeed {
+                application,
+                table,
+                on: true,
+            }));
+        };
+        follow(&mut shop, "owners");
+        let tables = ["people", "orders", "carts", "lines"].map(|name| table(name, 1, &[]));
+        shop.upgrade(&Layout::new(
+            &tables,
+            &[table_move("owners", "people", programs("", ""), programs("", ""))],
+        ));
+        assert!(shop.catalog().moving("notes").is_none());
+        follow(&mut shop, "people");
+        shop.put("people", "bob", json!({}));
+        shop.step(step);
+        shop.put(if step == Step::Revert { "owners" } else { "people" }, "cy", json!({}));
+        let ends = ["owners", "people"].map(|it| shop.run.machine.position.streams[&crate::feed_of("notes", it)].0);
+        assert_eq!(ends, expected);
+    }
+}
