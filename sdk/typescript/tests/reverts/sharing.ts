@@ -84,6 +84,7 @@ export async function sharing(binary: Binary, nodes: number, rows: number): Prom
     const start = performance.now();
     await Promise.all([subject.runAsync("app", "upgrade", "resources", join(ROOT, "apps/resources-3")), backfill()]);
     print("Seconds until the switch", (performance.now() - start) / 1000);
+    print("Live MB at the switch", await liveMegabytes(subject));
     await report("after the switch");
     await subject.request(`/v1/changes/${(await subject.openChange()).id}/finalize`, "");
     await untilIdle(subject);
