@@ -32,7 +32,7 @@ impl Machine {
     pub fn apply(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
         self.debug_check_next(index);
         let before = cfg!(debug_assertions).then(|| invariants::Progress::of(self));
-        let result = if self.catalog.journals.is_empty() {
+        let result = if self.catalog.journals.is_empty() && !self.tracking.items.is_requested() {
             self.apply_entry(index, payload, world)
         } else {
             self.apply_tracked(index, payload, world)

@@ -1,4 +1,4 @@
-//! Applies an entry while some application has a journal.
+//! Applies an entry while some application has a journal, or a takeover reads its pre-copy from this node.
 
 use std::sync::Arc;
 
@@ -27,13 +27,16 @@ impl Machine {
         let output = self.apply_entry(index, payload, &mut tracked)?;
         self.tracking.items.record(index, tracker.item_changes()?);
         let changes = tracker.into_changes(&self.catalog)?;
-        self.record_changes(index, &changes, world.txn);
-        self.observe_changes(index, &changes, world.txn)?;
-        // `catalog` is shared, so any update has replaced it with a copy.
-        if !Arc::ptr_eq(&catalog, &self.catalog) {
-            self.reconcile_journals(index, &*world.txn)?;
+        // Without a journal, the other nodes do not run this function.
+        if !catalog.journals.is_empty() {
+            self.record_changes(index, &changes, world.txn);
+            self.observe_changes(index, &changes, world.txn)?;
+            // `catalog` is shared, so any update has replaced it with a copy.
+            if !Arc::ptr_eq(&catalog, &self.catalog) {
+                self.reconcile_journals(index, &*world.txn)?;
+            }
         }
-        if self.catalog.journals.is_empty() {
+        if self.catalog.journals.is_empty() && !self.tracking.items.is_requested() {
             self.tracking.items = Default::default();
         }
         Ok(output)

@@ -26,6 +26,7 @@ mod transactions;
 pub use crate::streams::model::is_partition;
 pub use compacted::records;
 pub use config::{CONFIGS, Config, ConfigValues};
+pub(crate) use copy::copied_producers;
 pub use copy::{BatchRead, CLIENT_STATE_PREFIX, TopicDifference};
 pub use groups::group_permission;
 pub use model::brokers::{Brokers, Listeners};

@@ -3,7 +3,7 @@
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
-use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, Topic, name_of};
+use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, name_of};
 use crate::log::codec::Codec;
 use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
 
@@ -55,10 +55,8 @@ impl ApplyContext<'_, '_> {
     /// Returns an unused id that is short enough for a transactional producer.
     pub(super) fn new_transactional_producer(&self, position: usize) -> Result<ProducerEpoch, StateError> {
         let mut id = self.producer_id(position) & ProducerEpoch::ID_MASK;
-        while self
-            .get::<Producer>(&Kind::Producer.key(&[&id.to_be_bytes()]))?
-            .is_some()
-        {
+        let key = |id: u64| Kind::Producer.key(&[&id.to_be_bytes()]);
+        while self.get::<Producer>(&key(id))?.is_some() || self.active_copy(&key(id))?.is_some() {
             id = (id + 1) & ProducerEpoch::ID_MASK;
         }
         Ok(ProducerEpoch { id, epoch: 0 })
@@ -67,6 +65,7 @@ impl ApplyContext<'_, '_> {
     /// Assigns a transactional producer's id to a principal. Its new epoch starts at sequence number 0.
     pub(super) fn register_producer(&mut self, id: u64, principal: &str) -> Result<(), StateError> {
         let key = Kind::Producer.key(&[&id.to_be_bytes()]);
+        self.adopt_copy(&key)?;
         if self.get::<Producer>(&key)?.is_none() {
             self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
         }
@@ -117,7 +116,9 @@ impl ApplyContext<'_, '_> {
             epoch,
             first,
         } = sequenced;
-        let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
+        let key = Kind::Producer.key(&[&id.to_be_bytes()]);
+        self.adopt_copy(&key)?;
+        let known: Option<Producer> = self.get(&key)?;
         if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
             return Err(Code::INVALID_PRODUCER_ID_MAPPING
                 .with_reason("the producer id belongs to another principal")
@@ -127,6 +128,7 @@ impl ApplyContext<'_, '_> {
         // The key uses the topic's name rather than its id. When a topic is recreated, some producers continue their
         // sequence and others restart at 0.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
+        self.adopt_copy(&key)?;
         let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
         let topic = self
             .machine
@@ -184,12 +186,12 @@ impl ApplyContext<'_, '_> {
         self.put(&key, &producer)
     }
 
-    /// Stores the latest batches of such a producer. `copy_of` returns a topic's local copy, and its id in the source.
-    pub(super) fn adopt_batches<'t>(
+    /// Stores the latest batches of such a producer. `copy_of` returns a topic's local id, and its id in the source.
+    pub(super) fn adopt_batches(
         &mut self,
         key: &[u8],
         value: &[u8],
-        copy_of: impl Fn(&str) -> Option<(&'t Topic, Index)>,
+        copy_of: impl Fn(&str) -> Option<(Index, Index)>,
     ) -> Result<(), StateError> {
         /// The position of the topic's name, after the kind, the producer's id and the partition.
         const NAME_AT: usize = 1 + size_of::<u64>() + size_of::<u32>();
@@ -206,7 +208,7 @@ impl ApplyContext<'_, '_> {
         for batch in batches.iter_mut().filter(|batch| is_plain(batch)) {
             // A batch of any other topic is treated like one of a deleted topic.
             let copy = copy.filter(|(_, source_id)| *source_id == batch.topic);
-            batch.topic = copy.map_or(Index(u64::MAX), |(topic, _)| topic.id);
+            batch.topic = copy.map_or(Index(u64::MAX), |(id, _)| id);
         }
         self.put(key, &batches)
     }

@@ -11,7 +11,7 @@ use super::model::transaction::Transaction;
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Row, StateError, StateRead, limits};
+use crate::{Row, StateError, StateRead, TableId, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
@@ -128,8 +128,18 @@ pub(super) fn scan<T: Codec>(
     from: &[u8],
     page: Page,
 ) -> Result<Vec<(Bytes, T)>, StateError> {
+    scan_in(KAFKA_TABLE, rows, prefix, from, page)
+}
+
+pub(super) fn scan_in<T: Codec>(
+    table: TableId,
+    rows: &dyn StateRead,
+    prefix: &[u8],
+    from: &[u8],
+    page: Page,
+) -> Result<Vec<(Bytes, T)>, StateError> {
     let (mut found, mut bytes) = (Vec::new(), 0);
-    rows.scan(KAFKA_TABLE, &[prefix, from].concat(), None, false, &mut |key, row| {
+    rows.scan(table, &[prefix, from].concat(), None, false, &mut |key, row| {
         let Some(rest) = key.strip_prefix(prefix) else {
             return false;
         };
@@ -151,6 +161,10 @@ impl ApplyContext<'_, '_> {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &impl Codec) -> Result<(), StateError> {
+        debug_assert!(
+            !matches!(self.active_copy(key), Ok(Some(_))),
+            "a copy is adopted before its row is written"
+        );
         self.write(key, Some(Row::system(value.to_bytes())))
     }
 

@@ -142,7 +142,7 @@ kinds! {
     };
     Streams "streams" => RECORDS;
     Topics "topics" => RECORDS;
-    Producers "Kafka producers and transactions" => CLIENT_STATE;
+    Producers "Kafka producers and transactions" => PRECOPIED;
     Groups "Kafka consumer groups" => CLIENT_STATE;
     Consumers "consumers" => CLIENT_STATE;
     PendingTimers "pending timers" => PRECOPIED;

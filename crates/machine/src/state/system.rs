@@ -34,6 +34,8 @@ pub(crate) const MODULE_TABLE: TableId = ReservedTable::Modules.id();
 pub(crate) const CLIENT_STATE_TABLE: TableId = ReservedTable::ClientState.id();
 /// The table of Kafka producers, groups and compacted partitions.
 pub(crate) const KAFKA_TABLE: TableId = ReservedTable::Kafka.id();
+/// The table of the sessions and Kafka producers that a takeover has copied before its fence.
+pub(crate) const PRECOPY_TABLE: TableId = ReservedTable::Precopy.id();
 /// The table that records where migrated rows came from, and the pending work of verified migrations.
 pub(crate) const ORIGIN_TABLE: TableId = ReservedTable::Origins.id();
 /// The table of the stream segments that are in object storage.

@@ -51,6 +51,7 @@ impl Run {
             crate::calls::model::rows::CALL_TABLE,
             crate::tables::model::timers::TIMER_TABLE,
             crate::state::system::ORIGIN_TABLE,
+            crate::state::system::KAFKA_TABLE,
         ];
         let is_digested = |table| table >= ARCHIVE_TABLE || reserved.contains(&table);
         for ((table, key), row) in self.rows.rows.iter().filter(|((table, _), _)| is_digested(*table)) {

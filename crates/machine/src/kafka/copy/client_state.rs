@@ -28,9 +28,11 @@ const OFFSETS: u8 = 2;
 /// A token's id follows.
 const SCRAM_KEYS: u8 = 3;
 /// The transferred rows have the same keys and values as in the state.
-const PRODUCER: u8 = Kind::Producer as u8;
-const BATCHES: u8 = Kind::Batches as u8;
-const TRANSACTION: u8 = Kind::Transaction as u8;
+pub(super) const PRODUCER: u8 = Kind::Producer as u8;
+pub(super) const BATCHES: u8 = Kind::Batches as u8;
+pub(super) const TRANSACTION: u8 = Kind::Transaction as u8;
+pub(super) const PRODUCER_RANGES: [([u8; 1], [u8; 1]); 2] =
+    [([PRODUCER], [BATCHES + 1]), ([TRANSACTION], [TRANSACTION + 1])];
 
 /// The maximum number of offsets in one row.
 const ROW_OFFSETS_MAX: usize = 1000;
@@ -41,8 +43,14 @@ impl Machine {
     pub(crate) fn export_kafka_state(
         &self,
         after: &[u8],
+        is_precopied: bool,
         state: &dyn StateRead,
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
+        if self.catalog.active_producers().is_some() {
+            return Err(StateError::Failed(
+                "the cluster is still storing the Kafka producers of its own takeover".to_owned(),
+            ));
+        }
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let mut add = |key: &[u8], value: &dyn Fn() -> Bytes| {
             let has_capacity = bytes < limits::CLIENT_STATE_PAGE_BYTES;
@@ -72,7 +80,15 @@ impl Machine {
                 let key = [&[SCRAM_KEYS], &token.0.to_be_bytes()[..]].concat();
                 add(&key, &|| (*token, keys.clone()).to_bytes().into())
             });
-        for (first, end) in [([PRODUCER], [BATCHES + 1]), ([TRANSACTION], [TRANSACTION + 1])] {
+        if is_precopied {
+            is_complete = is_complete
+                && self.kafka.open_transactions.iter().all(|(id, open)| {
+                    let key = named(TRANSACTION, id);
+                    add(&key, &|| exported(&self.catalog, &key, &open.to_bytes().into()))
+                });
+            return Ok((rows, !is_complete));
+        }
+        for (first, end) in PRODUCER_RANGES {
             let from = after.max(first.as_slice());
             if is_complete && from < end.as_slice() {
                 state.scan(KAFKA_TABLE, from, Some(&end), false, &mut |key, row| {
@@ -98,9 +114,12 @@ impl Machine {
         let mut entry = ApplyContext::new(self, index, world);
         let text = |bytes| std::str::from_utf8(bytes).ok();
         match key.split_first() {
-            Some((&BEGIN, _)) if returns => {
-                entry.drop_outdated_transactions(|name| copy_of(&catalog, name).is_some())?;
-                entry.delete_outdated_groups(&catalog)
+            Some((&BEGIN, _)) => {
+                if returns {
+                    entry.drop_outdated_transactions(|name| copy_of(&catalog, name).is_some())?;
+                    entry.delete_outdated_groups(&catalog)?;
+                }
+                entry.activate_copies(&catalog)
             }
             Some((&GROUP, name)) => match text(name).zip(Group::from_bytes(value).ok()) {
                 Some((name, group)) => entry.adopt_group(&catalog, name, group),
@@ -120,12 +139,13 @@ impl Machine {
                 keys.extend(<(TokenId, ScramSha512Keys)>::from_bytes(value));
                 Ok(())
             }
-            Some((&TRANSACTION, id)) => match text(id).zip(Transaction::from_bytes(value).ok()) {
-                Some((id, transaction)) => entry.adopt_transaction(id, transaction, |name| is_copied(&catalog, name)),
-                None => Ok(()),
-            },
+            Some((&TRANSACTION, id)) => {
+                entry.adopt_transaction(id, value, catalog.id_seed(), |name| is_copied(&catalog, name))
+            }
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
-            Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| copy_of(&catalog, name)),
+            Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| {
+                copy_of(&catalog, name).map(|(topic, source_id)| (topic.id, source_id))
+            }),
             Some(_) | None => Ok(()),
         }
     }
@@ -159,7 +179,7 @@ impl ApplyContext<'_, '_> {
 }
 
 /// Returns the value to transfer for a row of the state. The target cannot tell which producers are outdated here.
-fn exported(catalog: &Catalog, key: &[u8], value: &Bytes) -> Bytes {
+pub(super) fn exported(catalog: &Catalog, key: &[u8], value: &Bytes) -> Bytes {
     let transaction = key.starts_with(&[TRANSACTION]).then(|| Transaction::from_bytes(value));
     match transaction {
         Some(Ok(mut transaction)) if transaction.is_outdated(catalog) => {
@@ -171,7 +191,7 @@ fn exported(catalog: &Catalog, key: &[u8], value: &Bytes) -> Bytes {
 }
 
 /// Returns the local copy of a topic of the cluster that hands over, with the topic's id in that cluster.
-fn copy_of<'c>(catalog: &'c Catalog, name: &str) -> Option<(&'c Topic, Index)> {
+pub(super) fn copy_of<'c>(catalog: &'c Catalog, name: &str) -> Option<(&'c Topic, Index)> {
     let (copy, (_, takeover)) = (catalog.maintained_copy(name)?, catalog.takeover()?);
     let topic = catalog.topics.get(name)?;
     let is_followed = catalog.follows_topic(takeover.plan.cluster, name);

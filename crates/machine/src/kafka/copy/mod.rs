@@ -5,6 +5,7 @@
 //! offset, which gives the same records as long as neither cluster removes tombstones.
 
 mod client_state;
+pub(crate) mod copied_producers;
 mod difference;
 mod page;
 mod update;

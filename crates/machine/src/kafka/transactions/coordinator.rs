@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus, TransactionStep};
+use crate::kafka::rows::Kind;
 use crate::kafka::{ApplyContext, Code, KafkaError, OperationError, Produce, Source, name_of};
 use crate::{Action, Caller, Right, StateError, limits};
 
@@ -29,6 +30,7 @@ impl ApplyContext<'_, '_> {
         }
         let denied = Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
         self.require(caller, &Action::to(Right::Produce), denied)?;
+        self.adopt_copy(&Kind::Transaction.key(&[id.as_bytes()]))?;
         let context = Context { id, caller, position };
         match step {
             TransactionStep::Init { timeout_ms, current } => self.init_producer(context, timeout_ms, current),

@@ -1,12 +1,15 @@
 //! The storage of transactional ids, their timeouts and expiry, and their transfer in a takeover.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::kafka::cleaning::Expiry;
+use crate::kafka::copied_producers::COPY;
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus};
-use crate::kafka::rows::{Kind, Page, scan};
+use crate::kafka::rows::{Kind, Page, scan, scan_in};
 use crate::kafka::{ApplyContext, State, Topic};
+use crate::log::codec::Codec;
+use crate::state::system::PRECOPY_TABLE;
 use crate::{Catalog, Index, Machine, StateError, StateRead, TimeMs, World, limits};
 
 /// The maximum number of transactions that one entry aborts.
@@ -16,12 +19,27 @@ const ABORTS_MAX: usize = 100;
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn transactions(rows: &dyn StateRead, from: &str, count: usize) -> Result<Vec<(String, Transaction)>, StateError> {
+pub fn transactions(
+    catalog: &Catalog,
+    rows: &dyn StateRead,
+    from: &str,
+    count: usize,
+) -> Result<Vec<(String, Transaction)>, StateError> {
+    let (kind, from, has_copies) = (
+        Kind::Transaction as u8,
+        from.as_bytes(),
+        catalog.active_producers().is_some(),
+    );
+    // A limit on bytes could end one of two merged scans early.
     let page = Page {
         rows: count,
-        ..Page::STEP
+        ..if has_copies { Page::ALL } else { Page::STEP }
     };
-    let found = scan(rows, &Kind::Transaction.key(&[]), from.as_bytes(), page)?.into_iter();
+    let mut found = BTreeMap::from_iter(scan(rows, &[kind], from, page)?);
+    if has_copies {
+        found.extend(scan_in(PRECOPY_TABLE, rows, &[COPY, kind], from, page)?);
+    }
+    let found = found.into_iter().take(count);
     let named = found.map(|(id, state)| (String::from_utf8_lossy(&id).into_owned(), state));
     Ok(named.collect())
 }
@@ -175,14 +193,18 @@ impl ApplyContext<'_, '_> {
     /// topics are present. Otherwise, it counts as timed out, because a commit would apply only a part of it.
     pub(in crate::kafka) fn adopt_transaction(
         &mut self,
-        id: &str,
-        mut transaction: Transaction,
+        id: &[u8],
+        value: &[u8],
+        history: u64,
         is_present: impl Fn(&str) -> bool,
     ) -> Result<(), StateError> {
+        let (Ok(id), Ok(mut transaction)) = (std::str::from_utf8(id), Transaction::from_bytes(value)) else {
+            return Ok(());
+        };
         if let Some(mut own) = self.transaction(id)? {
             self.complete(&mut own, false)?;
         }
-        transaction.history = transaction.history.map(|_| self.machine.catalog.id_seed());
+        transaction.history = transaction.history.map(|_| history);
         let staged = transaction.offsets.values().flatten();
         let read = staged.map(|staged| &staged.committed.topic);
         let is_whole = transaction.partitions.keys().chain(read).all(|topic| is_present(topic));

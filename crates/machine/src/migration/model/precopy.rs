@@ -1,6 +1,7 @@
-//! The pre-copy of a takeover, which transfers timers, calls and sessions while the source still serves (docs/adr/0041).
+//! The pre-copy of a takeover, which transfers client state while the source still serves (docs/adr/0041).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,6 +16,8 @@ pub(crate) const PAGE_REQUEST: u8 = 0xf0;
 pub(crate) const REST_REQUEST: u8 = 0xf1;
 /// The size of the item changes that a node retains.
 const RECENT_BYTES_MAX: usize = 32 << 20;
+/// The number of entries for which a node records item changes after it has served a page.
+const REQUESTED_ENTRIES: u32 = 100_000;
 
 /// The target's record of a pre-copy. It outlasts its takeover until the leftover rows are deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,12 +26,28 @@ pub struct Precopy {
     pub cursor: Cursor,
     /// Whether the copied items must not run, and must be deleted unless the takeover succeeds.
     pub(crate) is_provisional: bool,
+    /// Set from the activation of the copied Kafka producers until the last one has been adopted.
+    pub(crate) producers: Option<ActiveProducers>,
+    /// The last key that the cleanup has removed from the table of the copies.
+    pub(crate) cleaned: Bytes,
 }
 record!(Precopy {
     change,
     cursor,
-    is_provisional
+    is_provisional,
+    producers,
+    cleaned
 });
+
+/// The facts as of a takeover that are needed to adopt a copied Kafka producer later.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ActiveProducers {
+    /// The local id and the source's id of each copied topic.
+    pub topics: BTreeMap<String, (Index, Index)>,
+    /// This cluster's history.
+    pub history: u64,
+}
+record!(ActiveProducers { topics, history });
 
 /// The part of the source's state that the target has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -84,7 +103,7 @@ impl Cursor {
     }
 }
 
-/// A change of an item: an application's timer, its failure record, or a call.
+/// A change of an item: an application's timer, its failure record, a call, or a row of a Kafka producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ItemChange {
     pub key: Bytes,
@@ -146,19 +165,31 @@ impl Codec for Box<Page> {
     }
 }
 
-/// A node's latest item changes, which it records while an application has a journal. They are not replicated state. If
-/// they do not reach back to a target's cursor, that target scans again.
+/// A node's latest item changes, which it records while an application has a journal or a target requests pages. They are
+/// not replicated state. If they do not reach back to a target's cursor, that target scans again.
 #[derive(Debug, Default)]
 pub(crate) struct RecentChanges {
     /// The position from which the changes are complete.
     pub start: Option<Position>,
     pub changes: VecDeque<(Position, ItemChange)>,
     bytes: usize,
+    requested_entries: AtomicU32,
 }
 
 impl RecentChanges {
+    pub fn request(&self) {
+        self.requested_entries.store(REQUESTED_ENTRIES, Relaxed);
+    }
+
+    #[inline]
+    pub fn is_requested(&mut self) -> bool {
+        *self.requested_entries.get_mut() > 0
+    }
+
     pub fn record(&mut self, index: Index, changes: Vec<ItemChange>) {
         self.start.get_or_insert((index, 0));
+        let left = self.requested_entries.get_mut();
+        *left = left.saturating_sub(1);
         for (change, number) in changes.into_iter().zip(0..) {
             self.bytes += change.size();
             self.changes.push_back(((index, number), change));

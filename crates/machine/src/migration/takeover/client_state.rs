@@ -2,7 +2,7 @@
 //! calls and remainders.
 //!
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
-//! source has handed over. A pre-copy has usually transferred most timers, calls and sessions already.
+//! source has handed over. A pre-copy has usually transferred most timers, calls, sessions and producers already.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -69,7 +69,7 @@ impl Catalog {
     }
 }
 
-fn unchanged_sessions(row: &ClientStateRow) -> BTreeSet<SessionId> {
+fn unchanged_sessions(row: &ClientStateRow) -> Vec<SessionId> {
     Codec::from_bytes(&row.value).unwrap_or_default()
 }
 
@@ -120,7 +120,7 @@ impl Machine {
         state: &dyn StateRead,
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         match after.split_first() {
-            Some((&KAFKA, rest)) => self.export_kafka_state(rest, state),
+            Some((&KAFKA, rest)) => self.export_kafka_state(rest, copied.is_scanned(), state),
             Some((&REMAINDERS, _)) => {
                 let mut page = Page::default();
                 let more = transfer::export(&self.catalog, state, after, &mut |key, value| page.add(key, || value))?;
@@ -139,7 +139,7 @@ impl Machine {
                 .iter_from(Bound::Unbounded)
                 .filter(|(_, it)| it.is_unused_since(since));
             page.add(UNCHANGED_SESSIONS.to_vec(), || {
-                BTreeSet::from_iter(unchanged.map(|(id, _)| id)).to_bytes()
+                Vec::from_iter(unchanged.map(|(id, _)| id)).to_bytes()
             });
         }
         let id = after
@@ -312,7 +312,7 @@ impl Machine {
                 _ if row.key.starts_with(&CALLS) && self.catalog.has(Feature::Calls) => {
                     self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
                 }
-                _ if row.key == UNCHANGED_SESSIONS => self.adopt_precopied_sessions(&unchanged_sessions(row), world)?,
+                _ if row.key == UNCHANGED_SESSIONS => self.adopt_session_copies(unchanged_sessions(row), world)?,
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
@@ -370,7 +370,7 @@ impl Machine {
 
     /// Imports a session. A session that cannot be decoded is dropped, and its client is told that the session has
     /// expired.
-    pub(super) fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
+    fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
         }

@@ -143,7 +143,7 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
     });
     match behind {
         Some((id, ..)) => Err(format!(
-            "migration {id} on the target cluster has not copied all rows, or is blocked: check it with `seachange \
+            "migration {id} on the cluster that takes over has not copied all rows, or is blocked: check it with `seachange \
              migrate show {id} --at` on that cluster, and take over when it has caught up"
         )),
         None => Ok(()),

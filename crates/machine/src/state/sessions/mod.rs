@@ -78,6 +78,8 @@ pub(crate) struct Sessions {
     /// The total accounted size of all sessions' replies. Invariant: it is the sum of their `bytes`.
     bytes: u64,
     dirty: BTreeSet<SessionId>,
+    /// A cache of the inactive sessions that a takeover has copied.
+    pub(crate) copies: Option<BTreeMap<SessionId, Session>>,
 }
 
 impl Sessions {
@@ -192,16 +194,30 @@ impl Sessions {
         self.forget(id);
         self.bytes += session.bytes;
         self.open.insert(id, session);
+        self.evict_excess();
+        Ok(())
+    }
+
+    /// Imports many sessions of another cluster at once.
+    pub(crate) fn adopt_all(&mut self, mut sessions: BTreeMap<SessionId, Session>, now: TimeMs) {
+        sessions.values_mut().for_each(|session| session.used = now);
+        self.dirty.append(&mut sessions.keys().copied().collect());
+        self.open.append(&mut sessions);
+        self.bytes = self.open.values().map(|session| session.bytes).sum();
+        self.evict_excess();
+    }
+
+    fn evict_excess(&mut self) {
         while self.open.len() > limits::SESSIONS_MAX || self.bytes > limits::SESSIONS_REPLY_BYTES_MAX {
             self.forget_oldest();
         }
-        Ok(())
     }
 
     /// Removes all sessions.
     pub(crate) fn forget_all(&mut self) {
-        let all: Vec<SessionId> = self.open.keys().copied().collect();
-        all.into_iter().for_each(|id| self.forget(id));
+        self.dirty
+            .append(&mut std::mem::take(&mut self.open).into_keys().collect());
+        self.bytes = 0;
     }
 
     /// Returns the number of open sessions.

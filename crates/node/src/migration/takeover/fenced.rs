@@ -171,8 +171,7 @@ impl TakeoverDriver {
         source: &Admin,
         after: &Bytes,
     ) -> Result<ClientStatePage, StepError> {
-        let copied = catalog.takeover().and_then(|(id, _)| catalog.precopied(id));
-        let request = copied.map_or_else(|| after.to_vec(), |it| it.rest_request(after));
+        let request = super::client_state::request(catalog, after);
         let mut page = ClientStatePage::from_bytes(&source.client_state_page(&request).await?).map_err(|error| {
             StepError::Refused(format!("cannot decode the client state that the source sent: {error}"))
         })?;

@@ -1,4 +1,4 @@
-//! Copies timers, calls and sessions before the fence, so that only their last changes remain after it.
+//! Copies timers, calls, sessions and Kafka producers before the fence, so that only their last changes remain after it.
 
 use bytes::Bytes;
 use client::Admin;
@@ -13,7 +13,7 @@ use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
-    /// The scan has reached this key of the timers and calls, or the sessions.
+    /// The scan has reached this key of the items, or the sessions.
     Scanning(Option<Bytes>),
     /// The source has more changes than fit into a page.
     Lagging,
@@ -69,7 +69,7 @@ impl TakeoverDriver {
             .takeover()
             .filter(|(current, _)| *current == id)
             .map(|(_, it)| it);
-        let Some((takeover, after)) = takeover.and_then(|it| Some((it, catalog.precopy_cursor(id, it)?))) else {
+        let Some(after) = takeover.and_then(|it| catalog.precopy_cursor(id, it)) else {
             return Ok(Progress::Current);
         };
         let invalid = |error| StepError::Refused(format!("cannot decode the timers that the source sent: {error}"));
@@ -92,7 +92,7 @@ impl TakeoverDriver {
         })
     }
 
-    /// Deletes the rows that the pre-copy of an ended takeover has left.
+    /// Adopts or deletes the rows that the pre-copy of an ended takeover has left.
     pub(super) async fn clean_precopy(&self) {
         while let Some(id) = self
             .watch

@@ -34,7 +34,8 @@ impl Reader {
     }
 
     pub(super) fn transactions(&self, from: &str, count: usize) -> Result<Vec<(String, Transaction)>, ReadError> {
-        let found = kafka::transactions(&self.shared.read().state, from, count);
+        let shared = self.shared.read();
+        let found = kafka::transactions(shared.machine.catalog(), &shared.state, from, count);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 }

@@ -265,22 +265,25 @@ fn differing_copy_fails_the_takeover() {
 
 #[test]
 fn only_current_sessions_are_activated() {
-    let mut it = Cutover::new(json!([]));
-    for (id, used) in [(1, 0), (2, 500), (3, 500)] {
-        it.source.run.machine.sessions.open(SessionId(id), None, TimeMs(used));
+    for restarts in [false, true] {
+        let mut it = Cutover::new(json!([]));
+        for (id, used) in [(1, 0), (2, 500), (3, 500)] {
+            it.source.run.machine.sessions.open(SessionId(id), None, TimeMs(used));
+        }
+        it.catch_up();
+        it.target.run.machine.sessions.copies.take_if(|_| restarts);
+        // This replaces session 3, and evicts session 1.
+        it.source.run.machine.sessions.open(
+            SessionId(3),
+            Some("ada".into()),
+            TimeMs(crate::limits::SESSION_IDLE_MS_MAX + 1),
+        );
+        assert_eq!(it.open(), 2);
+        assert_eq!(
+            [1, 2, 3].map(|id| it.target.run.machine.sessions.has(SessionId(id))),
+            [false, true, true]
+        );
     }
-    it.catch_up();
-    // This replaces session 3, and evicts session 1.
-    it.source.run.machine.sessions.open(
-        SessionId(3),
-        Some("ada".into()),
-        TimeMs(crate::limits::SESSION_IDLE_MS_MAX + 1),
-    );
-    assert_eq!(it.open(), 2);
-    assert_eq!(
-        [1, 2, 3].map(|id| it.target.run.machine.sessions.has(SessionId(id))),
-        [false, true, true]
-    );
 }
 
 fn call(key: impl ToString) -> Value {

@@ -1,4 +1,5 @@
-//! The items that a pre-copy follows: timers, their failure records and calls. They share one space of keys, in that order.
+//! The items that a pre-copy follows: timers, their failure records, calls and Kafka producers. They share one space of
+//! keys, in that order.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,9 @@ use bytes::Bytes;
 
 use crate::calls::model::copies::{self, COPY};
 use crate::calls::model::rows::{CALL_TABLE, split_name};
+use crate::kafka::copied_producers as producers;
 use crate::state::machine::{Machine, World};
+use crate::state::system::{KAFKA_TABLE, PRECOPY_TABLE};
 use crate::tables::model::timers::{TIMER_TABLE, application_in};
 use crate::tables::timers::scan_timers;
 use crate::{Catalog, StateError, StateRead, Stop, TableId};
@@ -16,11 +19,12 @@ pub(crate) fn key_for(table: TableId, key: &[u8]) -> Option<Bytes> {
     match table {
         TIMER_TABLE => application_in(key).map(|_| Bytes::copy_from_slice(key)),
         CALL_TABLE => copies::key_for(key).map(Bytes::from),
+        KAFKA_TABLE => producers::key_for(key).map(Bytes::from),
         _ => None,
     }
 }
 
-pub(super) fn application_of(key: &[u8]) -> Option<&str> {
+fn application_of(key: &[u8]) -> Option<&str> {
     match key {
         [COPY, name @ ..] => Some(split_name(name)?.0),
         _ => application_in(key),
@@ -31,16 +35,37 @@ pub(super) fn application_of(key: &[u8]) -> Option<&str> {
 pub(crate) fn load(catalog: &Catalog, state: &dyn StateRead, key: &[u8]) -> Result<Option<Bytes>, StateError> {
     match key {
         [COPY, name @ ..] => copies::load(state, &catalog.cluster.calls, name),
+        [producers::COPY, key @ ..] => producers::load(catalog, state, key),
         _ => Ok(state
             .get(TIMER_TABLE, key)?
             .map(|row| Bytes::copy_from_slice(&row.document))),
     }
 }
 
+/// Returns the target's copy of an item.
+pub(super) fn load_copy(catalog: &Catalog, state: &dyn StateRead, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+    match key {
+        [producers::COPY, ..] => Ok(state.get(PRECOPY_TABLE, key)?.map(|row| row.document)),
+        _ => load(catalog, state, key),
+    }
+}
+
+/// Returns whether a pre-copy of these applications includes an item.
+pub(super) fn is_copied(applications: &BTreeSet<String>, key: &[u8]) -> bool {
+    key.starts_with(&[producers::COPY]) || application_of(key).is_some_and(|it| applications.contains(it))
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    Source,
+    Target,
+}
+
 impl Machine {
-    /// Visits the applications' items in key order after `after`, until `visit` returns false.
+    /// Visits the items in key order after `after`, until `visit` returns false.
     pub(super) fn scan_items(
         &self,
+        side: Side,
         state: &dyn StateRead,
         applications: &BTreeSet<String>,
         after: &[u8],
@@ -54,13 +79,23 @@ impl Machine {
         for name in applications {
             continues = continues && copies::scan(state, &self.catalog.cluster.calls, name, after, visit)?;
         }
-        Ok(())
+        match side {
+            _ if !continues => Ok(()),
+            Side::Source => producers::scan(&self.catalog, state, after, visit),
+            Side::Target => {
+                let start = [after, &[0]].concat().max(vec![producers::COPY]);
+                state.scan(PRECOPY_TABLE, &start, None, false, &mut |key, row| {
+                    visit(key, &row.document)
+                })
+            }
+        }
     }
 
     /// Replaces or deletes an item.
     pub(super) fn copy_item(&mut self, key: &[u8], value: Option<&Bytes>, world: &mut World<'_>) -> Result<(), Stop> {
         match key {
             [COPY, name @ ..] => self.copy_call(name, value, world),
+            [producers::COPY, ..] => Ok(self.put_copy(key, value.cloned(), world)?),
             _ => self.copy_timer_row(key, value, world),
         }
     }

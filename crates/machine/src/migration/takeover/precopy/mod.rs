@@ -1,6 +1,7 @@
 //! The target's side of a pre-copy (docs/adr/0041).
 
 pub(crate) mod items;
+mod sessions;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,15 +12,15 @@ use crate::calls::Counts;
 use crate::command::run::replace_row;
 use crate::migration::model::precopy::{Cursor, Page, Precopy, item_hash};
 use crate::state::machine::{Machine, World};
-use crate::state::system::ReservedTable;
+use crate::state::system::PRECOPY_TABLE;
+use crate::tables::batch::next_rows;
 use crate::tables::model::timers::{failure_key, next_due};
-use crate::{Catalog, ChangeId, Feature, Row, SessionId, Stop, TableId, Takeover, limits};
-
-/// The table of the copied sessions, by id.
-const SESSION_TABLE: TableId = ReservedTable::Precopy.id();
+use crate::{Catalog, ChangeId, Feature, Row, StateError, Stop, Takeover, limits};
 
 // These values determine replicated state. Changing one requires a new level.
 const PAGE_ROWS_MAX: usize = 2048;
+/// The size of a batch of the cleanup, which runs while clients are served.
+const CLEANED_ROWS_MAX: u64 = 256;
 /// The number of applications whose items are pre-copied. A request has their names in its URL.
 const APPLICATIONS_MAX: usize = 32;
 /// The number of an application's own timers in the target above which the source's are copied after the fence.
@@ -88,22 +89,19 @@ impl Machine {
                 cursor.applications.insert(name);
             }
         }
-        let is_copied = |key: &Bytes| {
-            key.len() <= 2 * limits::KEY_BYTES_MAX
-                && items::application_of(key).is_some_and(|it| cursor.applications.contains(it))
-        };
+        let is_copied =
+            |key: &Bytes| key.len() <= 2 * limits::KEY_BYTES_MAX && items::is_copied(&cursor.applications, key);
         // Nothing is written before the check, so a later leader finds the same difference.
         let mut changed = BTreeMap::new();
         for change in page.changes.iter().filter(|it| is_copied(&it.key)) {
             let before = match changed.insert(&change.key, change.after.clone()) {
                 Some(earlier) => earlier,
-                None => items::load(&self.catalog, &*world.txn, &change.key)?,
+                None => items::load_copy(&self.catalog, &*world.txn, &change.key)?,
             };
             if before.map(|it| item_hash(&change.key, &it)) != change.before {
-                let name = items::application_of(&change.key).unwrap_or_default();
-                return Ok(Err(format!(
-                    "a copied timer or call of {name} has changed in this cluster: start the takeover again"
-                )));
+                return Ok(Err(
+                    "a copied timer, call or producer has changed in this cluster: start the takeover again".to_owned(),
+                ));
             }
         }
         for (key, row) in changed {
@@ -118,20 +116,14 @@ impl Machine {
                 world,
             )?;
         }
-        for (id, session) in page.sessions {
-            replace_row(
-                &mut self.position.digest,
-                world.txn,
-                SESSION_TABLE,
-                &id.0.to_be_bytes(),
-                Some(Row::system(session)),
-            )?;
-        }
+        self.store_session_copies(&page.sessions, world)?;
         self.timer_next = next_due(&*world.txn)?;
         *self.catalog_mut().precopy = Some(Precopy {
             change,
             cursor,
             is_provisional,
+            producers: None,
+            cleaned: Bytes::new(),
         });
         Ok(Ok(()))
     }
@@ -146,20 +138,26 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Option<Bytes>, Stop> {
         let (mut end, mut outdated, mut replaced) = (cursor.items.clone(), Vec::new(), Vec::new());
-        self.scan_items(&*world.txn, &cursor.applications, start, &mut |key, row| {
-            if end.as_ref().is_some_and(|end| key > &end[..]) {
-                return false;
-            }
-            match rows.get(key) {
-                Some(copy) if copy == row => drop(rows.remove(key)),
-                Some(_) => replaced.push(Bytes::copy_from_slice(key)),
-                None => outdated.push(Bytes::copy_from_slice(key)),
-            }
-            if outdated.len() == PAGE_ROWS_MAX {
-                end = outdated.last().cloned();
-            }
-            true
-        })?;
+        self.scan_items(
+            items::Side::Target,
+            &*world.txn,
+            &cursor.applications,
+            start,
+            &mut |key, row| {
+                if end.as_ref().is_some_and(|end| key > &end[..]) {
+                    return false;
+                }
+                match rows.get(key) {
+                    Some(copy) if copy == row => drop(rows.remove(key)),
+                    Some(_) => replaced.push(Bytes::copy_from_slice(key)),
+                    None => outdated.push(Bytes::copy_from_slice(key)),
+                }
+                if outdated.len() == PAGE_ROWS_MAX {
+                    end = outdated.last().cloned();
+                }
+                true
+            },
+        )?;
         for key in outdated
             .iter()
             .chain(&replaced)
@@ -179,21 +177,14 @@ impl Machine {
         Ok(end)
     }
 
-    /// Activates the copies of the sessions that the source has listed as unchanged.
-    pub(super) fn adopt_precopied_sessions(
-        &mut self,
-        ids: &BTreeSet<SessionId>,
-        world: &World<'_>,
-    ) -> Result<(), Stop> {
-        Ok(world.txn.scan(SESSION_TABLE, &[], None, false, &mut |key, row| {
-            if key
-                .try_into()
-                .is_ok_and(|id| ids.contains(&SessionId(u64::from_be_bytes(id))))
-            {
-                self.adopt_session(key, &row.document);
-            }
-            true
-        })?)
+    fn put_copy(&mut self, key: &[u8], value: Option<Bytes>, world: &mut World<'_>) -> Result<(), StateError> {
+        replace_row(
+            &mut self.position.digest,
+            world.txn,
+            PRECOPY_TABLE,
+            key,
+            value.map(Row::system),
+        )
     }
 
     /// Lets the applications run the timers that they have now.
@@ -206,7 +197,7 @@ impl Machine {
         self.release_copied_timers(&applications, world)
     }
 
-    /// Deletes a batch of the items of an aborted takeover, or else of the copies of sessions.
+    /// Deletes a batch of the items of an aborted takeover, or else adopts or deletes a batch of the other copies.
     pub(super) fn clean_precopy(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         if let Some(mut copy) = Option::clone(&self.catalog.precopy).filter(|it| it.is_provisional) {
             // A cursor without a history is that of the deletion, which avoids scanning the deleted rows again.
@@ -220,8 +211,22 @@ impl Machine {
             }
         }
         self.release_precopy(world)?;
-        if self.delete_rows(SESSION_TABLE, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
-            *self.catalog_mut().precopy = None;
+        self.sessions.copies = None;
+        let after = self
+            .catalog
+            .precopy
+            .as_ref()
+            .map(|it| it.cleaned.clone())
+            .unwrap_or_default();
+        let batch = next_rows(&*world.txn, PRECOPY_TABLE, &after, CLEANED_ROWS_MAX)?;
+        for (key, row) in &batch.rows {
+            self.put_copy(key, None, world)?;
+            self.adopt_producer_copy(key, &row.document, world)?;
+        }
+        let copy = &mut *self.catalog_mut().precopy;
+        match copy.as_mut().zip(batch.rows.last()).filter(|_| batch.more) {
+            Some((copy, (last, _))) => copy.cleaned.clone_from(last),
+            None => *copy = None,
         }
         Ok(())
     }

@@ -41,8 +41,9 @@ impl Machine {
             &mut Size::default(),
             self.catalog.history().map(|it| it.0),
         );
+        recent.request();
         let cursor = &mut page.cursor;
-        let is_covered = cursor.applications.is_empty() || recent.start.unwrap_or(end) <= cursor.next;
+        let is_covered = recent.start.unwrap_or(end) <= cursor.next;
         if cursor.history != history || !is_covered {
             (cursor.next, cursor.items) = (end, Some(Bytes::new()));
         }
@@ -53,8 +54,9 @@ impl Machine {
             .changes
             .range(recent.changes.partition_point(|(it, _)| *it < cursor.next)..)
         {
-            let is_copied = items::application_of(&change.key).is_some_and(|it| cursor.applications.contains(it));
-            if is_copied && cursor.items.as_ref().is_none_or(|last| change.key <= *last) {
+            if items::is_copied(&cursor.applications, &change.key)
+                && cursor.items.as_ref().is_none_or(|last| change.key <= *last)
+            {
                 if !size.admits(change.size()) {
                     cursor.next = *position;
                     return Ok(page);
@@ -62,16 +64,24 @@ impl Machine {
                 page.changes.push(change.clone());
             }
         }
-        (cursor.next, page.is_current, page.scan_start) = (end, true, cursor.items.take());
+        (cursor.next, page.scan_start) = (end, cursor.items.take());
+        // The producers from this cluster's own takeover are items only once it has adopted them.
+        page.is_current = self.catalog.active_producers().is_none();
         if let Some(start) = &page.scan_start {
-            self.scan_items(state, &cursor.applications, start, &mut |key, row| {
-                if size.admits(key.len() + row.len()) {
-                    page.items.push((Bytes::copy_from_slice(key), row.clone()));
-                } else {
-                    cursor.items = Some(page.items.last().map_or(start, |(key, _)| key).clone());
-                }
-                cursor.items.is_none()
-            })?;
+            self.scan_items(
+                items::Side::Source,
+                state,
+                &cursor.applications,
+                start,
+                &mut |key, row| {
+                    if size.admits(key.len() + row.len()) {
+                        page.items.push((Bytes::copy_from_slice(key), row.clone()));
+                    } else {
+                        cursor.items = Some(page.items.last().map_or(start, |(key, _)| key).clone());
+                    }
+                    cursor.items.is_none()
+                },
+            )?;
         }
         if let Some(first) = cursor.sessions.take_if(|_| cursor.items.is_none()) {
             cursor.sessions_since.get_or_insert(self.time());

@@ -1,5 +1,7 @@
 //! Tests of topic migrations, and of the Kafka state that a takeover transfers.
 
+mod precopy;
+
 use bytes::Bytes;
 use proptest::prelude::*;
 
@@ -24,7 +26,11 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 
 /// Returns two clusters whose logs have different lengths, so that their topics get different ids.
 fn clusters() -> (Run, Run) {
-    let (blue, mut green) = (Run::of(ClusterId(7), Level(3)), Run::of(ClusterId(9000), Level(3)));
+    clusters_at(Level(3))
+}
+
+fn clusters_at(level: Level) -> (Run, Run) {
+    let (blue, mut green) = (Run::of(ClusterId(7), level), Run::of(ClusterId(9000), level));
     for _ in 0..100 {
         green.control(Body::Tick);
     }
@@ -130,6 +136,11 @@ impl Run {
     }
 
     fn take_topics_over_from(&mut self, source: &mut Run) {
+        let change = self.plan_topic_takeover(source);
+        self.finish_topic_takeover(source, change);
+    }
+
+    fn plan_topic_takeover(&mut self, source: &Run) -> ChangeId {
         let plan = PlanTakeover {
             from: addresses(),
             cluster: source.machine.catalog().cluster.id,
@@ -139,6 +150,10 @@ impl Run {
         let Decision::Planned(change) = self.control(Body::PlanTakeover(plan)) else {
             panic!("the takeover was refused");
         };
+        change
+    }
+
+    fn finish_topic_takeover(&mut self, source: &mut Run, change: ChangeId) {
         let step = |run: &mut Run, step| {
             assert_eq!(
                 code(run.control(Body::StepTakeover(StepTakeover { change, step }))),
@@ -150,11 +165,17 @@ impl Run {
             hold_ms: 5000,
         };
         let fence = source.hand_over_to(self, change, request);
+        self.precopy_from(source);
         step(self, TakeoverStep::Fenced { fence });
         assert_eq!(source.create("late", 1, &[]), "not_serving");
         let (mut key, mut has_more) = (Bytes::new(), true);
         while has_more {
-            let (rows, more) = source.machine.export_client_state(&key, &source.rows).unwrap();
+            let request = self
+                .machine
+                .catalog()
+                .precopied(change)
+                .map_or(key.to_vec(), |it| it.rest_request(&key));
+            let (rows, more) = source.machine.export_client_state(&request, &source.rows).unwrap();
             // The source sends the Kafka state only on request, after the other state.
             let is_kafka = key.first() == Some(&CLIENT_STATE_PREFIX);
             has_more = more || !is_kafka;
@@ -489,8 +510,9 @@ proptest! {
 
 #[test]
 fn open_transaction_continues_after_a_switch() {
-    for (excluded, outcome, visible) in [(&[][..], None, "2."), (&["b"], Some(Code::PRODUCER_FENCED), ".")] {
-        let (mut blue, mut green) = clusters();
+    let cases = [(&[][..], None, "2."), (&["b"], Some(Code::PRODUCER_FENCED), ".")];
+    for (level, (excluded, outcome, visible)) in cases.into_iter().flat_map(|it| [(3, it), (4, it)]) {
+        let (mut blue, mut green) = clusters_at(Level(level));
         (blue.time, green.time) = (HOUR_MS, HOUR_MS);
         assert_eq!(
             [blue.create("a", 1, &COMPACT), blue.create("b", 1, &COMPACT)],
