@@ -60,6 +60,8 @@ struct Attempt {
     scanned: Option<bytes::Bytes>,
     /// A client for the source cluster, which remembers the node that responds.
     source: Option<Admin>,
+    /// The fence that the source has confirmed to this leader.
+    fence: Option<Index>,
     /// Time of the last check of the source's inventory, or that it is still fenced.
     last_checked: Instant,
     /// Whether the last check of the inventory found nothing to wait for.
@@ -87,11 +89,14 @@ impl TakeoverDriver {
         let mut announced = Vec::new();
         while self.watch.changed().await {
             loop {
+                let current = self.watch.catalog().takeover().map(|(id, _)| id);
+                if let Some(ended) = attempt.take_if(|it| Some(it.id) != current) {
+                    self.lift_unrecorded_fence(ended).await;
+                }
                 self.clean_precopy().await;
                 let catalog = self.watch.catalog();
                 let takeover = catalog.takeover();
                 let Some((id, takeover)) = takeover.filter(|_| !self.watch.is_stopping()) else {
-                    attempt = None;
                     break;
                 };
                 let now = self.watch.now();
@@ -228,6 +233,7 @@ impl TakeoverDriver {
         let handover = request(catalog, takeover, id, HandoverStepName::Fence);
         let fence = Index(source.hand_over(&handover).await.map_err(source_error)?.index);
         attempt.last_checked = self.watch.now();
+        attempt.fence = Some(fence);
         self.record_fence(catalog, (id, takeover), fence, source).await
     }
 

@@ -5,10 +5,10 @@ use client::Admin;
 use client::wire::HandoverStepName;
 use machine::log::codec::Codec;
 use machine::migration::model::precopy::Page;
-use machine::{Catalog, ChangeId, ClientStatePage, Index, Stage, Takeover, TakeoverStep};
+use machine::{Catalog, ChangeId, ClientStatePage, Index, Stage, Subject, Takeover, TakeoverStep};
 
 use super::fenced::{expired_hold, has_resumed};
-use super::{StepError, StepOutcome, TakeoverDriver, request};
+use super::{Attempt, StepError, StepOutcome, TakeoverDriver, request};
 use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
@@ -33,28 +33,27 @@ impl TakeoverDriver {
         if self.watch.catalog().precopied(id).is_none() {
             return self.record_step(id, TakeoverStep::Fenced { fence }).await;
         }
-        let outcome = loop {
+        loop {
             match self.precopy(id, source, Some(fence)).await {
-                Ok(Progress::Current) => break Ok(()),
-                Err(StepError::Refused(reason)) => break Err(StepError::Refused(reason)),
+                Ok(Progress::Current) => return Ok(()),
                 _ if has_resumed(source).await => return Err(StepError::Lifted(expired_hold(catalog, takeover))),
                 progress => drop(progress?),
             }
-        };
-        // An abort lifts only a recorded fence. If this request fails, the hold time ends the fence.
-        let is_aborted = self
-            .watch
-            .catalog()
-            .changes
-            .get(&id)
-            .is_some_and(|it| it.stage == Stage::Aborted);
-        if outcome.is_err() || is_aborted {
-            self.remote.gate.confirm().await?;
-            let mut lift = request(catalog, takeover, id, HandoverStepName::Lift);
+        }
+    }
+
+    /// Lifts the fence of a takeover that was aborted before it recorded that fence. If this fails, the hold time ends it.
+    pub(super) async fn lift_unrecorded_fence(&self, attempt: Attempt) {
+        let catalog = self.watch.catalog();
+        let aborted = catalog.changes.get(&attempt.id).filter(|it| it.stage == Stage::Aborted);
+        if let Some(Subject::Takeover(takeover)) = aborted.map(|it| &it.subject)
+            && let (Some(source), Some(fence), None) = (attempt.source, attempt.fence, takeover.fence)
+            && self.remote.gate.confirm().await.is_ok()
+        {
+            let mut lift = request(&catalog, takeover, attempt.id, HandoverStepName::Lift);
             lift.fence = Some(fence.0);
             source.hand_over(&lift).await.ok();
         }
-        outcome
     }
 
     /// Copies one page.
