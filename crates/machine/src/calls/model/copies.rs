@@ -45,7 +45,7 @@ pub(crate) fn scan(
     if let [COPY, name @ ..] = after {
         range.start = range.start.max([&[BY_KEY], name, &[0]].concat());
     }
-    if !range.is_empty() {
+    if !range.is_empty() && after.first() <= Some(&COPY) {
         state.scan(CALL_TABLE, &range.start, Some(&range.end), false, &mut |key, row| {
             continues = portable(control, key, &row.document).map(|call| visit(&[&[COPY], &key[1..]].concat(), &call));
             matches!(continues, Ok(true))

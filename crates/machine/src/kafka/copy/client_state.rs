@@ -140,7 +140,7 @@ impl Machine {
                 Ok(())
             }
             Some((&TRANSACTION, id)) => {
-                entry.adopt_transaction(id, value, catalog.id_seed(), |name| is_copied(&catalog, name))
+                entry.adopt_transaction(id, value, Some(catalog.id_seed()), |name| is_copied(&catalog, name))
             }
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
             Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| {

@@ -97,7 +97,7 @@ impl ApplyContext<'_, '_> {
         if let Some(copy) = self.machine.catalog_mut().precopy.as_mut() {
             copy.producers = Some(ActiveProducers {
                 topics,
-                history: catalog.id_seed(),
+                history: Some(catalog.id_seed()),
             });
         }
         // A copy aborts this cluster's own transaction with the same id.

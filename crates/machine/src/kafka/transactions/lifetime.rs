@@ -101,9 +101,15 @@ impl Machine {
         for name in topics.collect::<BTreeSet<_>>() {
             self.mark_topic_modified(&name);
         }
+        if let Some(copies) = self.catalog_mut().precopy.as_mut().and_then(|it| it.producers.as_mut()) {
+            copies.history = None;
+        }
         let all = scan::<Transaction>(&*world.txn, &Kind::Transaction.key(&[]), &[], Page::ALL)?;
         let mut entry = ApplyContext::new(self, index, world);
         for (id, mut transaction) in all {
+            if entry.active_copy(&Kind::Transaction.key(&[&id]))?.is_some() {
+                continue;
+            }
             transaction.history = None;
             entry.save_transaction(&String::from_utf8_lossy(&id), transaction)?;
         }
@@ -195,7 +201,7 @@ impl ApplyContext<'_, '_> {
         &mut self,
         id: &[u8],
         value: &[u8],
-        history: u64,
+        history: Option<u64>,
         is_present: impl Fn(&str) -> bool,
     ) -> Result<(), StateError> {
         let (Ok(id), Ok(mut transaction)) = (std::str::from_utf8(id), Transaction::from_bytes(value)) else {
@@ -204,7 +210,7 @@ impl ApplyContext<'_, '_> {
         if let Some(mut own) = self.transaction(id)? {
             self.complete(&mut own, false)?;
         }
-        transaction.history = transaction.history.map(|_| history);
+        transaction.history = transaction.history.and(history);
         let staged = transaction.offsets.values().flatten();
         let read = staged.map(|staged| &staged.committed.topic);
         let is_whole = transaction.partitions.keys().chain(read).all(|topic| is_present(topic));

@@ -44,8 +44,8 @@ record!(Precopy {
 pub(crate) struct ActiveProducers {
     /// The local id and the source's id of each copied topic.
     pub topics: BTreeMap<String, (Index, Index)>,
-    /// This cluster's history.
-    pub history: u64,
+    /// This cluster's history, or `None` if a reopening has fenced the producers.
+    pub history: Option<u64>,
 }
 record!(ActiveProducers { topics, history });
 

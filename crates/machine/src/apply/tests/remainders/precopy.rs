@@ -338,3 +338,21 @@ fn abort_deletes_only_copied_calls() {
         assert_eq!(it.target.run.machine.calls().of("notes").pending, own);
     }
 }
+
+#[test]
+fn scan_visits_each_item_once() {
+    let mut it = Cutover::new(json!([]));
+    it.source.write((0..3000).map(call).collect());
+    it.source
+        .run
+        .operate_all((0..3000).map(|_| crate::kafka::Operation::NewProducer));
+    let mut keys = Vec::new();
+    while let Some(step) = it.next_page() {
+        if let TakeoverStep::Precopy { page, .. } = &step {
+            keys.extend(page.items.iter().map(|(key, _)| key.clone()));
+        }
+        assert!(keys.is_sorted_by(|one, next| one < next));
+        it.step(step);
+    }
+    assert_eq!(keys.len(), 11_000);
+}

@@ -203,8 +203,11 @@ impl Machine {
             // A cursor without a history is that of the deletion, which avoids scanning the deleted rows again.
             let (history, reached) = (copy.cursor.history.take(), copy.cursor.items.take());
             let start = reached.filter(|_| history.is_none()).unwrap_or_default();
+            // The producers may be active already, if a restore has aborted the takeover.
+            let end = Some(Bytes::from_static(&[crate::kafka::copied_producers::COPY]));
+            copy.cursor.items.clone_from(&end);
             copy.cursor.items = self.replace_items(&copy.cursor, &start, BTreeMap::new(), world)?;
-            if copy.cursor.items.is_some() {
+            if copy.cursor.items != end {
                 self.timer_next = next_due(&*world.txn)?;
                 *self.catalog_mut().precopy = Some(copy);
                 return Ok(());
