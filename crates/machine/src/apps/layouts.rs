@@ -66,6 +66,9 @@ impl<'a> Declared<'a> {
     /// as the later version that finalized it.
     fn is_superseded(&self, catalog: &Catalog, state: &dyn StateRead) -> Result<bool, ReadError> {
         let name = &self.manifest.application;
+        if catalog.steps.get(name).and_then(|it| it.vacated.get(self.table)) > Some(&self.manifest.version) {
+            return Ok(true);
+        }
         let first = catalog.moves.get(name).and_then(|it| it.first.get(self.table));
         let Some(first) = first.filter(|it| **it > self.manifest.version) else {
             return Ok(false);

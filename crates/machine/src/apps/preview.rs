@@ -203,6 +203,14 @@ fn warn(
         );
         checks.push(warning("streams", what));
     }
+    for table in before.tables.iter().map(|it| &it.name) {
+        if after.table(table).is_none() && catalog.feed(&after.application, table).is_some() {
+            let what = format!(
+                "version {new} has no table {table}, so its change feed ends: its readers must follow another table"
+            );
+            checks.push(warning("tables", what));
+        }
+    }
     if plan.finalize {
         checks.push(warning(
             "way_back",

@@ -49,6 +49,37 @@ pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) 
             .entry(step.name)
             .or_insert(version);
     }
+    for table in vacated_tables(catalog, name, version) {
+        catalog
+            .steps
+            .entry(name.to_owned())
+            .or_default()
+            .vacated
+            .insert(table, version);
+    }
+}
+
+/// Returns the sources of the running moves and steps that a version does not declare.
+fn vacated_tables(catalog: &Catalog, name: &str, version: Version) -> Vec<String> {
+    let stored = catalog.applications.get(name).and_then(|it| it.versions.get(&version));
+    let Some(stored) = stored.filter(|_| catalog.has(crate::Feature::Steps)) else {
+        return Vec::new();
+    };
+    let moved = catalog
+        .moving(name)
+        .into_iter()
+        .flat_map(|it| &it.moves)
+        .map(|it| &it.spec.from);
+    let renamed = catalog.renames_of(name).iter().map(|it| &it.spec.from);
+    let converted = catalog
+        .stepping(name)
+        .into_iter()
+        .flat_map(|it| it.converted(Layout::Old));
+    let sources = moved.chain(renamed).chain(converted.map(|(table, _)| table));
+    sources
+        .filter(|table| stored.manifest.table(table).is_none())
+        .cloned()
+        .collect()
 }
 
 fn begin(catalog: &mut Catalog, name: &str, start: (ChangeId, TimeMs), from: Version, to: Version) {
@@ -209,7 +240,7 @@ fn end(catalog: &mut Catalog, name: &str) {
 fn delete(catalog: &mut Catalog, name: &str, running: &RunningSteps, is_final: bool) {
     catalog
         .steps
-        .retain(|_, it| it.open().next().is_some() || !it.applied.is_empty());
+        .retain(|_, it| it.open().next().is_some() || !it.applied.is_empty() || !it.vacated.is_empty());
     let tables = running.converted(if is_final { Layout::Old } else { Layout::New });
     let deleted: BTreeSet<TableId> = tables.map(|(_, id)| id).chain([running.ledger]).collect();
     let is_own = |id| running.steps.iter().any(|it| it.store == id);

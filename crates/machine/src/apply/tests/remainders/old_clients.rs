@@ -82,3 +82,18 @@ fn moved_table_has_two_layouts() {
         assert!(get(&shop, to, 2).is_some());
     }
 }
+
+#[test]
+fn reused_name_is_another_layout() {
+    for program in ["", "converted"] {
+        let mut shop = shop(&[table("items", 1, &[])]);
+        let moved = table_move("items", "renamed", programs("", program), programs("", program));
+        shop.deploy(&Layout::new(&[table("renamed", 1, &[])], &[moved]));
+        shop.deploy(&Layout::new(&[table("renamed", 1, &[]), table("items", 1, &[])], &[]));
+        shop.put("items", "a", json!(1));
+        assert_eq!(
+            [1, 3].map(|version| get(&shop, "items", version)),
+            [None, Some(json!(1))]
+        );
+    }
+}

@@ -41,11 +41,14 @@ pub struct Steps {
     pub running: Option<RunningSteps>,
     /// The steps that outlast their changes, by table. Each value has one step.
     pub detached: BTreeMap<String, RunningSteps>,
+    /// The table names that a finalized move or step has freed, each with the first version that lacks the table.
+    pub vacated: BTreeMap<String, Version>,
 }
 record!(Steps {
     applied,
     running,
-    detached
+    detached,
+    vacated
 });
 
 impl Steps {

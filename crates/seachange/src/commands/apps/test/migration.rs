@@ -61,7 +61,7 @@ impl Flags {
         if writes.is_empty() {
             return Err(CliError::failed(
                 "the test has no rows",
-                "Give the tables row schemas, or name an export with --rows.",
+                "Give the tables row schemas, or name an export that has rows with --rows.",
             )
             .into());
         }

@@ -447,10 +447,17 @@ fn both_names_of_a_rename_have_feeds() {
         };
         follow(&mut shop, "owners");
         let tables = ["people", "orders", "carts", "lines"].map(|name| table(name, 1, &[]));
-        shop.upgrade(&Layout::new(
+        let renamed = Layout::new(
             &tables,
             &[table_move("owners", "people", programs("", ""), programs("", ""))],
-        ));
+        );
+        assert!(
+            schemas::preview(&shop, &renamed)
+                .checks
+                .iter()
+                .any(|it| it.what.contains("feed"))
+        );
+        shop.upgrade(&renamed);
         assert!(shop.catalog().moving("notes").is_none());
         follow(&mut shop, "people");
         shop.put("people", "bob", json!({}));
