@@ -24,8 +24,11 @@ impl Machine {
             rehearser: world.rehearser.as_deref_mut().map(|it| -> &mut dyn Rehearser { it }),
             level_max: world.level_max,
         };
+        self.consumers.originals = Some(Default::default());
         let output = self.apply_entry(index, payload, &mut tracked)?;
-        self.tracking.items.record(index, tracker.item_changes()?);
+        let mut items = self.take_offset_changes();
+        items.append(&mut tracker.item_changes()?);
+        self.tracking.items.record(index, items);
         let changes = tracker.into_changes(&self.catalog)?;
         // Without a journal, the other nodes do not run this function.
         if !catalog.journals.is_empty() {

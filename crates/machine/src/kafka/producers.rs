@@ -1,6 +1,8 @@
 //! Idempotent producers. Unlike the sequence numbers of a session, those of a producer must be contiguous, so an
 //! out-of-order batch is rejected.
 
+use std::collections::BTreeMap;
+
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
 use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, name_of};
@@ -192,6 +194,7 @@ impl ApplyContext<'_, '_> {
         key: &[u8],
         value: &[u8],
         copy_of: impl Fn(&str) -> Option<(Index, Index)>,
+        ends: Option<&BTreeMap<String, Vec<Offset>>>,
     ) -> Result<(), StateError> {
         /// The position of the topic's name, after the kind, the producer's id and the partition.
         const NAME_AT: usize = 1 + size_of::<u64>() + size_of::<u32>();
@@ -209,6 +212,11 @@ impl ApplyContext<'_, '_> {
             // A batch of any other topic is treated like one of a deleted topic.
             let copy = copy.filter(|(_, source_id)| *source_id == batch.topic);
             batch.topic = copy.map_or(Index(u64::MAX), |(id, _)| id);
+        }
+        let partition = key[..NAME_AT].last_chunk().map(|it| u32::from_be_bytes(*it) as usize);
+        if let Some(((id, _), end)) = copy.zip(ends.and_then(|it| it.get(name)?.get(partition?))) {
+            // The retry of a lost batch must not be acknowledged as a duplicate.
+            batches.retain(|batch| batch.topic != id || batch.base.0.saturating_add(batch.count.into()) <= end.0);
         }
         self.put(key, &batches)
     }

@@ -50,6 +50,7 @@ pub(crate) const TABLE_FIRST: TableId = TableId(16);
 pub(crate) const SESSION_PREFIX: &[u8] = b"session/";
 /// The key prefix of consumers in the system table. The stream, a slash and the consumer's name follow.
 pub(crate) const CONSUMER_PREFIX: &[u8] = b"consumer/";
+pub(crate) const CONSUMER_SPACES_KEY: &[u8] = b"consumer-spaces";
 /// The key prefix of command counts in the system table. The application, command and version follow, separated by
 /// slashes.
 pub(crate) const USAGE_PREFIX: &[u8] = b"usage/";

@@ -63,7 +63,7 @@ impl Machine {
         };
         let named = |kind: u8, name: &str| [&[kind], name.as_bytes()].concat();
         let mut offsets = BTreeMap::<&str, Vec<(String, Consumer)>>::new();
-        if after < [PRODUCER].as_slice() {
+        if !is_precopied && after < [PRODUCER].as_slice() {
             for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| is_partition(stream)) {
                 offsets.entry(stream).or_default().push((name.to_owned(), consumer));
             }
@@ -119,7 +119,7 @@ impl Machine {
                     entry.drop_outdated_transactions(|name| copy_of(&catalog, name).is_some())?;
                     entry.delete_outdated_groups(&catalog)?;
                 }
-                entry.activate_copies(&catalog)
+                entry.activate_copies(&catalog, returns)
             }
             Some((&GROUP, name)) => match text(name).zip(Group::from_bytes(value).ok()) {
                 Some((name, group)) => entry.adopt_group(&catalog, name, group),
@@ -143,9 +143,12 @@ impl Machine {
                 entry.adopt_transaction(id, value, Some(catalog.id_seed()), |name| is_copied(&catalog, name))
             }
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
-            Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| {
-                copy_of(&catalog, name).map(|(topic, source_id)| (topic.id, source_id))
-            }),
+            Some((&BATCHES, _)) => entry.adopt_batches(
+                key,
+                value,
+                |name| copy_of(&catalog, name).map(|(topic, source_id)| (topic.id, source_id)),
+                None,
+            ),
             Some(_) | None => Ok(()),
         }
     }
@@ -157,6 +160,9 @@ impl ApplyContext<'_, '_> {
     fn delete_outdated_groups(&mut self, catalog: &Catalog) -> Result<(), StateError> {
         for name in std::mem::take(&mut self.machine.kafka.groups).keys() {
             self.delete(&Kind::Group.key(&[name.as_bytes()]))?;
+        }
+        if catalog.has_inactive_copies() {
+            return Ok(());
         }
         let copies = catalog.topics.keys().filter_map(|name| copy_of(catalog, name));
         for stream in copies.flat_map(|(topic, _)| topic.streams()) {

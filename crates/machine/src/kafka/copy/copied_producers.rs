@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::client_state::{BATCHES, PRODUCER, PRODUCER_RANGES, TRANSACTION, copy_of, exported};
+use super::client_state::{BATCHES, PRODUCER, PRODUCER_RANGES, TRANSACTION, exported};
 use crate::command::run::replace_row;
 use crate::kafka::rows::Kind;
 use crate::kafka::{ApplyContext, Transaction, TransactionStatus};
@@ -86,26 +86,6 @@ impl Machine {
 }
 
 impl ApplyContext<'_, '_> {
-    pub(super) fn activate_copies(&mut self, catalog: &Catalog) -> Result<(), StateError> {
-        if catalog.takeover().is_none_or(|(id, _)| catalog.precopied(id).is_none()) {
-            return Ok(());
-        }
-        let topics = catalog.topics.keys().filter_map(|name| copy_of(catalog, name));
-        let topics = topics
-            .map(|(topic, source_id)| (topic.name.clone(), (topic.id, source_id)))
-            .collect();
-        if let Some(copy) = self.machine.catalog_mut().precopy.as_mut() {
-            copy.producers = Some(ActiveProducers {
-                topics,
-                history: Some(catalog.id_seed()),
-            });
-        }
-        // A copy aborts this cluster's own transaction with the same id.
-        let open = self.machine.kafka.open_transactions.clone();
-        open.keys()
-            .try_for_each(|id| self.adopt_copy(&Kind::Transaction.key(&[id.as_bytes()])))
-    }
-
     pub(in crate::kafka) fn active_copy(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         if self.machine.catalog.active_producers().is_none() {
             return Ok(None);
@@ -143,7 +123,9 @@ impl ApplyContext<'_, '_> {
                 // The producer is adopted first. If it has expired since, nothing would delete its batches.
                 let producer = Kind::Producer.key(&[rest.get(..size_of::<u64>()).unwrap_or_default()]);
                 match self.world.txn.get(KAFKA_TABLE, &producer)? {
-                    Some(_) => self.adopt_batches(key, value, |name| active.topics.get(name).copied()),
+                    Some(_) => {
+                        self.adopt_batches(key, value, |name| active.topics.get(name).copied(), Some(&active.ends))
+                    }
                     None => Ok(()),
                 }
             }

@@ -4,6 +4,7 @@
 //! difference to its own list. Compaction is not copied record by record. The target repeats it up to the source's
 //! offset, which gives the same records as long as neither cluster removes tombstones.
 
+mod activation;
 mod client_state;
 pub(crate) mod copied_producers;
 mod difference;

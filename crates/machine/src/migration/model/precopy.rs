@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::log::codec::{Codec, Error, Reader};
 use crate::tables::model::timers::BY_KEY;
-use crate::{ChangeId, Index, SessionId, TimeMs, record};
+use crate::{ChangeId, Index, Offset, SessionId, TimeMs, record};
 
 /// The first byte of a cursor for client state that requests a [`Page`]. A released source responds with no rows.
 pub(crate) const PAGE_REQUEST: u8 = 0xf0;
@@ -40,14 +40,16 @@ record!(Precopy {
 });
 
 /// The facts as of a takeover that are needed to adopt a copied Kafka producer later.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ActiveProducers {
     /// The local id and the source's id of each copied topic.
     pub topics: BTreeMap<String, (Index, Index)>,
-    /// This cluster's history, or `None` if a reopening has fenced the producers.
+    /// This cluster's history, or `None` if the transactional producers have been fenced.
     pub history: Option<u64>,
+    /// If the takeover was forced, the end of each copied partition, by topic. Later records were lost.
+    pub ends: BTreeMap<String, Vec<Offset>>,
 }
-record!(ActiveProducers { topics, history });
+record!(ActiveProducers { topics, history, ends });
 
 /// The part of the source's state that the target has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -103,7 +105,7 @@ impl Cursor {
     }
 }
 
-/// A change of an item: an application's timer, its failure record, a call, or a row of a Kafka producer.
+/// A change of an item: an application's timer, its failure record, a call, a row of a Kafka producer, or a group's offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ItemChange {
     pub key: Bytes,
@@ -177,6 +179,14 @@ pub(crate) struct RecentChanges {
 }
 
 impl RecentChanges {
+    /// Makes every target scan again, because the entry at `index` has changes that are not recorded.
+    pub fn interrupt(&mut self, index: Index) {
+        if self.start.is_some() {
+            (self.start, self.bytes) = (Some((index.next(), 0)), 0);
+            self.changes.clear();
+        }
+    }
+
     pub fn request(&self) {
         self.requested_entries.store(REQUESTED_ENTRIES, Relaxed);
     }
@@ -198,7 +208,7 @@ impl RecentChanges {
             && let Some(((index, number), change)) = self.changes.pop_front()
         {
             self.bytes -= change.size();
-            self.start = Some((index, number + 1));
+            self.start = self.start.max(Some((index, number + 1)));
         }
     }
 }

@@ -175,7 +175,7 @@ impl Machine {
         }
         if *kind <= CONSUMER {
             // The offsets in plain topics are part of the Kafka state.
-            for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
+            for (stream, name, consumer) in self.consumers().of_streams() {
                 let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
                 let pin = self.catalog.pin(stream, name);
                 if key.as_slice() > after && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
@@ -287,7 +287,7 @@ impl Machine {
     pub(super) fn delete_outdated_state(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
-        for (stream, name, _) in consumers.iter().filter(|(stream, ..)| !is_partition(stream)) {
+        for (stream, name, _) in consumers.of_streams() {
             self.unpin(stream, name);
             // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, name);

@@ -85,8 +85,22 @@ impl SwitchArguments {
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         if self.force {
-            let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
+            let fenced = admin
+                .takeovers()
+                .await?
+                .takeovers
+                .into_iter()
+                .rfind(|it| it.stage == Stage::Ready);
+            let remedy =
+                "If the source was lost before its fence, run `seachange migrate stop` to serve the copied rows.";
+            let id = fenced
+                .ok_or_else(|| CliError::failed("no takeover is waiting for a fenced source", remedy))?
+                .id;
             admin.force_takeover(id).await?;
+            output::progress(
+                "warning: writes, sessions, consumers and tokens that had not arrived are lost. Restart transactional \
+ Kafka producers, and review the calls before you resume them",
+            );
             return wait(&admin, id, &self.cluster, &environment).await;
         }
         let served = admin.handover().await?;

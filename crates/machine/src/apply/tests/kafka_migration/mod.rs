@@ -410,7 +410,11 @@ fn entries_are_bounded() {
 
 #[test]
 fn producers_and_groups_survive_every_switch() {
-    let (mut old, mut new) = clusters();
+    [Level(3), Level(4)].into_iter().for_each(switch_repeatedly);
+}
+
+fn switch_repeatedly(level: Level) {
+    let (mut old, mut new) = clusters_at(level);
     old.create("t", 1, &[]);
     let producer = old.operate(Operation::NewProducer).unwrap();
     let send = |run: &mut Run, first| {
@@ -445,6 +449,7 @@ fn producers_and_groups_survive_every_switch() {
             None,
             "the old data must not come back"
         );
+        new.clean_copies();
         std::mem::swap(&mut old, &mut new);
     }
     old.clean_after(2 * PRODUCER_IDLE_MS_MAX);

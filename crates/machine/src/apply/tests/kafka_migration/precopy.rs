@@ -1,4 +1,4 @@
-//! Producers that a takeover copies while the source serves.
+//! Producers and offsets that a takeover copies while the source serves.
 
 use super::*;
 use crate::state::system::{KAFKA_TABLE, PRECOPY_TABLE};
@@ -28,7 +28,15 @@ impl Run {
         }
     }
 
-    fn clean_copies(&mut self) {
+    fn reload_consumers(&mut self) {
+        let before = self.machine.consumers().clone();
+        self.machine.save(&mut self.rows);
+        self.machine.consumers = crate::streams::model::ConsumerStore::load(&self.rows).unwrap();
+        assert!(*self.machine.consumers() == before);
+    }
+
+    pub(super) fn clean_copies(&mut self) {
+        self.reload_consumers();
         while let Some(change) = self.machine.catalog().precopy_to_clean() {
             self.control(Body::StepTakeover(StepTakeover {
                 change,
@@ -39,6 +47,8 @@ impl Run {
             (self.count_rows_of(PRECOPY_TABLE), self.machine.digest().rows),
             (0, self.summed())
         );
+        self.reload_consumers();
+        assert_eq!(self.machine.consumers.inactive().iter().count(), 0);
     }
 
     fn count_rows_of(&self, table: crate::TableId) -> usize {
@@ -107,4 +117,84 @@ fn abort_leaves_own_producers_unchanged() {
     green.stop_migration(change);
     green.clean_copies();
     assert_eq!(green.init("x", Some(own)).unwrap().id, own.id);
+}
+
+#[test]
+fn offsets_are_inactive_until_the_switch() {
+    for succeeds in [false, true] {
+        let (mut blue, mut green) = clusters_at(Level(4));
+        blue.create("t", 1, &[]);
+        blue.operate(Operation::NewProducer).unwrap();
+        (0..2500).for_each(|group| blue.commit_offset(&group.to_string(), 1));
+        let change = green.begin_precopy(&mut blue);
+        blue.commit_offset("0", 2);
+        blue.operate(Operation::Group {
+            group: "2".into(),
+            step: GroupStep::Delete,
+        })
+        .unwrap();
+        green.commit_offset("own", 7);
+        green.commit_offset("1", 7);
+        green.reload_consumers();
+        assert_eq!(green.machine.consumers.inactive().iter().count(), 2500);
+        let expected = if succeeds {
+            green.finish_topic_takeover(&mut blue, change);
+            assert!(
+                green.machine.consumers.inactive().iter().count() == 2,
+                "only replaced offsets remain"
+            );
+            [Some(2), Some(1), None, Some(1), Some(7)]
+        } else {
+            green.stop_migration(change);
+            [None, Some(7), None, None, Some(7)]
+        };
+        green.clean_copies();
+        assert_eq!(
+            ["0", "1", "2", "999", "own"].map(|it| green.committed_offset(it)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn forced_takeover_hides_no_lost_record() {
+    let (mut blue, mut green) = clusters_at(Level(4));
+    blue.create("t", 1, &[]);
+    let (producer, by) = (
+        blue.operate(Operation::NewProducer).unwrap(),
+        blue.init("x", None).unwrap(),
+    );
+    let send = |run: &mut Run, first| {
+        run.operate(batch(Some(Sequenced {
+            producer,
+            epoch: 0,
+            first,
+        })))
+    };
+    send(&mut blue, 0).unwrap();
+    let change = green.begin_precopy(&mut blue);
+    send(&mut blue, 2).unwrap();
+    blue.commit_offset("g", 4);
+    green.precopy_from(&blue);
+    let fence = blue.machine.applied();
+    for step in [
+        TakeoverStep::Fenced { fence },
+        TakeoverStep::Open { fence, forced: true },
+    ] {
+        assert_eq!(
+            code(green.control(Body::StepTakeover(StepTakeover { change, step }))),
+            "done"
+        );
+    }
+    assert_eq!(
+        green
+            .machine
+            .consumers()
+            .get(&green.stream_of("t"), "g")
+            .map(|it| it.offset.0),
+        Some(2)
+    );
+    assert_eq!([send(&mut green, 0), send(&mut green, 2)], [Ok(0), Ok(2)]);
+    assert_eq!(green.range_of("t"), (0, 4));
+    assert_eq!(green.init("x", Some(by)), Err(Code::PRODUCER_FENCED));
 }

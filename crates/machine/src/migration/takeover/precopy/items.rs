@@ -1,10 +1,11 @@
-//! The items that a pre-copy follows: timers, their failure records, calls and Kafka producers. They share one space of
-//! keys, in that order.
+//! The items that a pre-copy follows: timers, their failure records, calls, and Kafka producers and offsets. They share one
+//! space of keys, in that order.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::offsets::{OFFSET, names_in};
 use crate::calls::model::copies::{self, COPY};
 use crate::calls::model::rows::{CALL_TABLE, split_name};
 use crate::kafka::copied_producers as producers;
@@ -42,17 +43,11 @@ pub(crate) fn load(catalog: &Catalog, state: &dyn StateRead, key: &[u8]) -> Resu
     }
 }
 
-/// Returns the target's copy of an item.
-pub(super) fn load_copy(catalog: &Catalog, state: &dyn StateRead, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-    match key {
-        [producers::COPY, ..] => Ok(state.get(PRECOPY_TABLE, key)?.map(|row| row.document)),
-        _ => load(catalog, state, key),
-    }
-}
-
 /// Returns whether a pre-copy of these applications includes an item.
 pub(super) fn is_copied(applications: &BTreeSet<String>, key: &[u8]) -> bool {
-    key.starts_with(&[producers::COPY]) || application_of(key).is_some_and(|it| applications.contains(it))
+    key.starts_with(&[producers::COPY])
+        || names_in(key).is_some()
+        || application_of(key).is_some_and(|it| applications.contains(it))
 }
 
 #[derive(Clone, Copy)]
@@ -79,15 +74,33 @@ impl Machine {
         for name in applications {
             continues = continues && copies::scan(state, &self.catalog.cluster.calls, name, after, visit)?;
         }
-        match side {
-            _ if !continues => Ok(()),
-            Side::Source => producers::scan(&self.catalog, state, after, visit),
-            Side::Target => {
-                let start = [after, &[0]].concat().max(vec![producers::COPY]);
-                state.scan(PRECOPY_TABLE, &start, None, false, &mut |key, row| {
-                    visit(key, &row.document)
-                })
+        if continues && after.first() <= Some(&producers::COPY) {
+            let visit = &mut |key: &[u8], row: &Bytes| {
+                continues = visit(key, row);
+                continues
+            };
+            match side {
+                Side::Source => producers::scan(&self.catalog, state, after, visit)?,
+                Side::Target => {
+                    let start = [after, &[0]].concat().max(vec![producers::COPY]);
+                    state.scan(PRECOPY_TABLE, &start, None, false, &mut |key, row| {
+                        visit(key, &row.document)
+                    })?;
+                }
             }
+        }
+        if continues {
+            self.scan_offsets(side, after, visit);
+        }
+        Ok(())
+    }
+
+    /// Returns the target's copy of an item.
+    pub(super) fn load_copy(&self, state: &dyn StateRead, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        match key {
+            [producers::COPY, ..] => Ok(state.get(PRECOPY_TABLE, key)?.map(|row| row.document)),
+            [OFFSET, ..] => Ok(self.copied_offset(key)),
+            _ => load(&self.catalog, state, key),
         }
     }
 
@@ -96,6 +109,10 @@ impl Machine {
         match key {
             [COPY, name @ ..] => self.copy_call(name, value, world),
             [producers::COPY, ..] => Ok(self.put_copy(key, value.cloned(), world)?),
+            [OFFSET, ..] => {
+                self.copy_offset(key, value);
+                Ok(())
+            }
             _ => self.copy_timer_row(key, value, world),
         }
     }

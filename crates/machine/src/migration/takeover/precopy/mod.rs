@@ -1,6 +1,7 @@
 //! The target's side of a pre-copy (docs/adr/0041).
 
 pub(crate) mod items;
+mod offsets;
 mod sessions;
 mod source;
 
@@ -96,11 +97,12 @@ impl Machine {
         for change in page.changes.iter().filter(|it| is_copied(&it.key)) {
             let before = match changed.insert(&change.key, change.after.clone()) {
                 Some(earlier) => earlier,
-                None => items::load_copy(&self.catalog, &*world.txn, &change.key)?,
+                None => self.load_copy(&*world.txn, &change.key)?,
             };
             if before.map(|it| item_hash(&change.key, &it)) != change.before {
                 return Ok(Err(
-                    "a copied timer, call or producer has changed in this cluster: start the takeover again".to_owned(),
+                    "a copied timer, call or Kafka item has changed in this cluster: start the takeover again"
+                        .to_owned(),
                 ));
             }
         }
@@ -215,6 +217,9 @@ impl Machine {
         }
         self.release_precopy(world)?;
         self.sessions.copies = None;
+        if self.consumers.delete_inactive(limits::PURGE_ROWS_MAX) {
+            return Ok(());
+        }
         let after = self
             .catalog
             .precopy

@@ -1,8 +1,13 @@
 //! Named consumers. The position of each stream reader is replicated, so any node can return it.
 
+pub(crate) mod spaces;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use self::spaces::Spaces;
+use crate::log::codec::Codec;
 use crate::state::system::{self, CONSUMER_PREFIX};
 use crate::{Offset, Row, SYSTEM_TABLE, StateError, StateRead, TimeMs, limits, record};
 
@@ -38,6 +43,27 @@ impl Consumers {
                 .iter()
                 .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
         })
+    }
+
+    /// Like [`Consumers::iter`], but starts after the consumer `name` of the stream `first`.
+    pub(crate) fn iter_after<'c>(
+        &'c self,
+        first: &'c str,
+        name: &'c str,
+    ) -> impl Iterator<Item = (&'c str, &'c str, Consumer)> {
+        self.by_stream
+            .range::<str, _>((Included(first), Unbounded))
+            .flat_map(move |(stream, consumers)| {
+                let start = if **stream == *first { Excluded(name) } else { Unbounded };
+                consumers
+                    .range::<str, _>((start, Unbounded))
+                    .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
+            })
+    }
+
+    /// Returns the consumers outside plain topics, whose partitions sort first.
+    pub(crate) fn of_streams(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
+        self.iter_after(":", "")
     }
 
     /// Returns the consumers called `name`, each with its stream. These are the offsets of a Kafka consumer group.
@@ -94,7 +120,13 @@ pub(crate) type Refusal = (&'static str, String);
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerStore {
     shared: Arc<Consumers>,
+    /// The consumers in the [spaces] that belong to no stream, by space.
+    inactive: Consumers,
+    spaces: Spaces,
+    /// The space and the name of each changed consumer.
     dirty: BTreeSet<(String, String)>,
+    /// While a pre-copy follows the offsets in partitions, the previous values of those that the entry has written.
+    pub(crate) originals: Option<BTreeMap<(String, String), Option<Consumer>>>,
 }
 
 impl ConsumerStore {
@@ -144,8 +176,8 @@ impl ConsumerStore {
     /// Sets a consumer's position without validation. The position comes from another cluster or from a Kafka consumer
     /// group.
     pub(crate) fn put(&mut self, stream: &str, name: &str, consumer: Consumer) {
+        self.before_write(stream, name);
         Arc::make_mut(&mut self.shared).insert(stream, name, consumer);
-        self.dirty.insert((stream.to_owned(), name.to_owned()));
     }
 
     /// Removes a consumer. Fails if the consumer does not exist.
@@ -153,49 +185,62 @@ impl ConsumerStore {
         if self.shared.get(stream, name).is_none() {
             return Err(unknown_consumer(stream, name));
         }
+        self.before_write(stream, name);
         Arc::make_mut(&mut self.shared).remove(stream, name);
-        self.dirty.insert((stream.to_owned(), name.to_owned()));
         Ok(())
     }
 
     /// Removes all consumers of a stream.
     pub(crate) fn remove_all(&mut self, stream: &str) {
-        let gone = Arc::make_mut(&mut self.shared)
-            .by_stream
-            .remove(stream)
-            .unwrap_or_default();
-        self.dirty
-            .extend(gone.keys().map(|name| (stream.to_owned(), name.clone())));
+        for name in self.shared.by_stream.get(stream).cloned().unwrap_or_default().keys() {
+            self.before_write(stream, name);
+        }
+        Arc::make_mut(&mut self.shared).by_stream.remove(stream);
+        self.release_space(stream);
+    }
+
+    fn before_write(&mut self, stream: &str, name: &str) {
+        self.dirty.insert((self.space_of(stream).to_owned(), name.to_owned()));
+        if let Some(originals) = self.originals.as_mut().filter(|_| is_partition(stream)) {
+            originals
+                .entry((stream.to_owned(), name.to_owned()))
+                .or_insert(self.shared.get(stream, name));
+        }
     }
 
     /// Returns the keys and values of the rows that have changed since the last call. The value of a removed consumer
     /// is `None`.
     pub(crate) fn take_dirty(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        use crate::log::codec::Codec;
-        std::mem::take(&mut self.dirty)
-            .into_iter()
-            .map(|(stream, name)| {
-                let consumer = self.shared.get(&stream, &name);
-                (key_of(&stream, &name), consumer.map(|consumer| consumer.to_bytes()))
-            })
-            .collect()
+        let mut rows = Vec::from_iter(self.spaces.take_dirty());
+        for (space, name) in std::mem::take(&mut self.dirty) {
+            let consumer = match self.stream_in(&space) {
+                Some(stream) => self.shared.get(stream, &name),
+                None => self.inactive.get(&space, &name),
+            };
+            rows.push((key_of(&space, &name), consumer.map(|consumer| consumer.to_bytes())));
+        }
+        rows
     }
 
     /// Loads all consumers from the system table.
     pub(crate) fn load(rows: &dyn StateRead) -> Result<ConsumerStore, StateError> {
-        let mut consumers = Consumers::default();
-        let mut decoded = Ok(());
+        let mut store = ConsumerStore {
+            spaces: Spaces::load(rows)?,
+            ..ConsumerStore::default()
+        };
+        let (mut active, mut decoded) = (Consumers::default(), Ok(()));
         rows.scan(SYSTEM_TABLE, CONSUMER_PREFIX, None, false, &mut |key, row| {
             let Some(rest) = key.strip_prefix(CONSUMER_PREFIX) else {
                 return false;
             };
-            decoded = read_row(key, rest, row).map(|(stream, name, consumer)| consumers.insert(stream, name, consumer));
+            decoded = read_row(key, rest, row).map(|(space, name, consumer)| match store.stream_in(space) {
+                Some(stream) => active.insert(stream, name, consumer),
+                None => store.inactive.insert(space, name, consumer),
+            });
             decoded.is_ok()
         })?;
-        decoded.map(|()| ConsumerStore {
-            shared: Arc::new(consumers),
-            dirty: BTreeSet::new(),
-        })
+        store.shared = Arc::new(active);
+        decoded.map(|()| store)
     }
 }
 
