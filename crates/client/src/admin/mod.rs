@@ -593,6 +593,14 @@ impl Admin {
         self.http.get_json("/v1/consumers").await
     }
 
+    /// Like [`Admin::consumers`], without the offsets in plain topics. Nodes up to 0.3.0 still list those.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn stream_consumers(&self) -> Result<ConsumerList, Error> {
+        self.http.get_json("/v1/consumers?topics=false").await
+    }
+
     /// Returns one consumer of a stream.
     ///
     /// # Errors

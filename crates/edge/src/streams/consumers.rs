@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use axum::Json;
 use axum::extract::Request;
+use axum::http::Uri;
 use client::wire::{
     Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
     ConsumerRemoved, PinRequest,
@@ -14,7 +15,7 @@ use super::service;
 use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
-use crate::http::extract::{UrlPath, UrlQuery};
+use crate::http::extract::{UrlPath, UrlQuery, parameter_bytes};
 use crate::service::{Api, Written};
 
 problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);
@@ -38,11 +39,15 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
 /// Returns each named consumer with its committed offset and its lag.
 #[utoipa::path(
     get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
-    params(ConsistencyParameter),
+    params(
+        ConsistencyParameter,
+        ("topics" = Option<bool>, Query, description = "Whether to include the offsets in plain topics. The default is true.", example = false),
+    ),
     responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), BarrierProblems),
 )]
 pub(crate) async fn list(
     api: Api,
+    uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerList>, ApiError> {
     let index = api.read_barrier(consistency(parameters.consistency)).await?;
@@ -50,7 +55,11 @@ pub(crate) async fn list(
     let consumers = api.cluster.consumers();
     let streams = api.cluster.streams();
     let catalog = api.cluster.catalog();
-    let records = consumers.iter().map(|(stream, name, consumer)| {
+    let listed: Vec<_> = match parameter_bytes(&uri, "topics") {
+        Some(value) if value == "false" => consumers.of_streams().collect(),
+        Some(_) | None => consumers.iter().collect(),
+    };
+    let records = listed.into_iter().map(|(stream, name, consumer)| {
         let status = streams.get(stream).copied().unwrap_or_default();
         record(stream, name, consumer, status, catalog.pin(stream, name))
     });

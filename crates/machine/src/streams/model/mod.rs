@@ -62,7 +62,7 @@ impl Consumers {
     }
 
     /// Returns the consumers outside plain topics, whose partitions sort first.
-    pub(crate) fn of_streams(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
+    pub fn of_streams(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
         self.iter_after(":", "")
     }
 

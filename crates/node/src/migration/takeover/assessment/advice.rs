@@ -20,7 +20,8 @@ pub(super) struct Context {
 
 impl Context {
     pub async fn fetch(source: &Admin) -> Result<Context, Error> {
-        let (level, settings, consumers) = futures::try_join!(source.level(), source.settings(), source.consumers())?;
+        let (level, settings, consumers) =
+            futures::try_join!(source.level(), source.settings(), source.stream_consumers())?;
         Ok(Context {
             level: Level(level.level),
             settings: settings.settings,

@@ -56,7 +56,7 @@ pub(super) async fn details(
         }
     }
     if has_event_versions {
-        details.consumers = source.consumers().await?.consumers;
+        details.consumers = source.stream_consumers().await?.consumers;
     }
     Ok(details)
 }
