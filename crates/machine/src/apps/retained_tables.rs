@@ -135,6 +135,13 @@ impl Machine {
         });
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();
+            if let Some(last) = catalog
+                .last_with_table(application, table)
+                .filter(|_| catalog.has(Feature::Steps))
+            {
+                let steps = catalog.steps.entry(application.clone()).or_default();
+                steps.vacated.insert(table.clone(), Version(last.0.saturating_add(1)));
+            }
             if let Some(retained) = catalog.retained_tables.get_mut(application) {
                 retained.remove(table);
             }

@@ -97,3 +97,20 @@ fn reused_name_is_another_layout() {
         );
     }
 }
+
+#[test]
+fn purged_name_is_another_layout() {
+    let tables = [table("other", 1, &[]), table("items", 1, &[])];
+    let mut shop = shop(&tables);
+    shop.deploy(&Layout::new(&tables[..1], &[]));
+    shop.run.control(Body::PurgeTable(crate::PurgeTable {
+        application: "notes".into(),
+        table: "items".into(),
+    }));
+    shop.deploy(&Layout::new(&tables, &[]));
+    shop.put("items", "a", json!(1));
+    assert_eq!(
+        [1, 3].map(|version| get(&shop, "items", version)),
+        [None, Some(json!(1))]
+    );
+}

@@ -41,7 +41,7 @@ pub struct Steps {
     pub running: Option<RunningSteps>,
     /// The steps that outlast their changes, by table. Each value has one step.
     pub detached: BTreeMap<String, RunningSteps>,
-    /// The table names that a finalized move or step has freed, each with the first version that lacks the table.
+    /// The table names that a purge, a move or a step has freed, each with the first version that lacks the table.
     pub vacated: BTreeMap<String, Version>,
 }
 record!(Steps {
