@@ -1,12 +1,11 @@
 //! Idempotent producers. Unlike the sequence numbers of a session, those of a producer must be contiguous, so an
 //! out-of-order batch is rejected.
 
-use std::collections::BTreeMap;
-
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
-use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, name_of};
+use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, Source, name_of};
 use crate::log::codec::Codec;
+use crate::migration::model::precopy::Loss;
 use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
@@ -194,7 +193,7 @@ impl ApplyContext<'_, '_> {
         key: &[u8],
         value: &[u8],
         copy_of: impl Fn(&str) -> Option<(Index, Index)>,
-        ends: Option<&BTreeMap<String, Vec<Offset>>>,
+        loss: &Loss,
     ) -> Result<(), StateError> {
         /// The position of the topic's name, after the kind, the producer's id and the partition.
         const NAME_AT: usize = 1 + size_of::<u64>() + size_of::<u32>();
@@ -214,9 +213,25 @@ impl ApplyContext<'_, '_> {
             batch.topic = copy.map_or(Index(u64::MAX), |(id, _)| id);
         }
         let partition = key[..NAME_AT].last_chunk().map(|it| u32::from_be_bytes(*it) as usize);
-        if let Some(((id, _), end)) = copy.zip(ends.and_then(|it| it.get(name)?.get(partition?))) {
-            // The retry of a lost batch must not be acknowledged as a duplicate.
-            batches.retain(|batch| batch.topic != id || batch.base.0.saturating_add(batch.count.into()) <= end.0);
+        let end = partition.and_then(|it| loss.ends.get(name)?.get(it));
+        // The retry of a lost batch must not be acknowledged as a duplicate. An empty batch preserves the next sequence number.
+        if let Some(((id, _), end)) = copy.zip(end) {
+            let is_lost = |it: &Appended| it.topic == id && it.base.0.saturating_add(it.count.into()) > end.0;
+            if let Some(position) = batches.iter().position(is_lost) {
+                batches.truncate(position + 1);
+                batches[position].count = 0;
+            }
+        } else if let Some(Source::Commands { application }) = self.machine.catalog.source(name)
+            && loss.applications.contains(application)
+            && let Some(last) = batches.pop()
+        {
+            // It is unknown which commands have taken effect, so every retry fails.
+            let first = last.first.wrapping_add(last.count) & SEQUENCE_MASK;
+            batches = vec![Appended {
+                first,
+                count: 0,
+                ..last
+            }];
         }
         self.put(key, &batches)
     }

@@ -118,7 +118,7 @@ impl Machine {
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
-        self.fence_transactions(index, world)?;
+        self.fence_transactions(index, |_| true, world)?;
         let catalog = self.catalog_mut();
         catalog.continue_indexes_of_successor(index);
         catalog.cluster.calls.continue_from_outdated_state();

@@ -114,13 +114,7 @@ impl Machine {
         let mut entry = ApplyContext::new(self, index, world);
         let text = |bytes| std::str::from_utf8(bytes).ok();
         match key.split_first() {
-            Some((&BEGIN, _)) => {
-                if returns {
-                    entry.drop_outdated_transactions(|name| copy_of(&catalog, name).is_some())?;
-                    entry.delete_outdated_groups(&catalog)?;
-                }
-                entry.activate_copies(&catalog, returns)
-            }
+            Some((&BEGIN, _)) => entry.begin_adoption(&catalog, returns),
             Some((&GROUP, name)) => match text(name).zip(Group::from_bytes(value).ok()) {
                 Some((name, group)) => entry.adopt_group(&catalog, name, group),
                 None => Ok(()),
@@ -143,18 +137,25 @@ impl Machine {
                 entry.adopt_transaction(id, value, Some(catalog.id_seed()), |name| is_copied(&catalog, name))
             }
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
-            Some((&BATCHES, _)) => entry.adopt_batches(
-                key,
-                value,
-                |name| copy_of(&catalog, name).map(|(topic, source_id)| (topic.id, source_id)),
-                None,
-            ),
+            Some((&BATCHES, _)) => {
+                let loss = entry.loss(&catalog, |topic| key.ends_with(topic.as_bytes()));
+                let ids = |name: &str| copy_of(&catalog, name).map(|(topic, source_id)| (topic.id, source_id));
+                entry.adopt_batches(key, value, ids, &loss)
+            }
             Some(_) | None => Ok(()),
         }
     }
 }
 
 impl ApplyContext<'_, '_> {
+    pub(super) fn begin_adoption(&mut self, catalog: &Catalog, returns: bool) -> Result<(), StateError> {
+        if returns {
+            self.drop_outdated_transactions(|name| copy_of(catalog, name).is_some())?;
+            self.delete_outdated_groups(catalog)?;
+        }
+        self.activate_copies(catalog, returns)
+    }
+
     /// Deletes the groups and offsets from the period in which this cluster last served. Producers need no deletion,
     /// because they expire in both clusters alike.
     fn delete_outdated_groups(&mut self, catalog: &Catalog) -> Result<(), StateError> {

@@ -123,9 +123,7 @@ impl ApplyContext<'_, '_> {
                 // The producer is adopted first. If it has expired since, nothing would delete its batches.
                 let producer = Kind::Producer.key(&[rest.get(..size_of::<u64>()).unwrap_or_default()]);
                 match self.world.txn.get(KAFKA_TABLE, &producer)? {
-                    Some(_) => {
-                        self.adopt_batches(key, value, |name| active.topics.get(name).copied(), Some(&active.ends))
-                    }
+                    Some(_) => self.adopt_batches(key, value, |name| active.topics.get(name).copied(), &active.loss),
                     None => Ok(()),
                 }
             }

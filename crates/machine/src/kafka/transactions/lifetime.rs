@@ -94,11 +94,16 @@ impl State {
 
 impl Machine {
     /// Marks every transactional producer as [outdated](Transaction::is_outdated), and gives up on the outcome of the
-    /// transactions that were copied from the lost cluster.
-    pub(crate) fn fence_transactions(&mut self, index: Index, world: &mut World<'_>) -> Result<(), StateError> {
+    /// transactions in the copied topics whose source `is_lost`.
+    pub(crate) fn fence_transactions(
+        &mut self,
+        index: Index,
+        is_lost: impl Fn(&str) -> bool,
+        world: &mut World<'_>,
+    ) -> Result<(), StateError> {
         let open = self.kafka.open_in_partitions();
         let topics = open.filter_map(|(stream, _)| Some(self.catalog.partition_of(stream)?.0.name.clone()));
-        for name in topics.collect::<BTreeSet<_>>() {
+        for name in topics.filter(|name| is_lost(name)).collect::<BTreeSet<_>>() {
             self.mark_topic_modified(&name);
         }
         if let Some(copies) = self.catalog_mut().precopy.as_mut().and_then(|it| it.producers.as_mut()) {

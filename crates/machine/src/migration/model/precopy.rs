@@ -46,10 +46,19 @@ pub(crate) struct ActiveProducers {
     pub topics: BTreeMap<String, (Index, Index)>,
     /// This cluster's history, or `None` if the transactional producers have been fenced.
     pub history: Option<u64>,
-    /// If the takeover was forced, the end of each copied partition, by topic. Later records were lost.
-    pub ends: BTreeMap<String, Vec<Offset>>,
+    pub loss: Loss,
 }
-record!(ActiveProducers { topics, history, ends });
+record!(ActiveProducers { topics, history, loss });
+
+/// The data that a forced takeover may lack. Any other takeover has the default value.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Loss {
+    /// The end of each copied partition, by topic.
+    pub ends: BTreeMap<String, Vec<Offset>>,
+    /// The applications whose migration has not reached the fence.
+    pub applications: BTreeSet<String>,
+}
+record!(Loss { ends, applications });
 
 /// The part of the source's state that the target has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

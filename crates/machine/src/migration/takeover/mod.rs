@@ -329,8 +329,8 @@ impl Machine {
             (takeover.decided, takeover.cleared) = (true, cleared);
         }
         if cleared && self.activate_staged(takeover, world)? {
-            if self.catalog.cluster.calls.is_takeover_forced && self.catalog.has(Feature::Precopy) {
-                self.force_kafka_takeover(index, takeover.is_reverse(), world)?;
+            if self.catalog.is_forcing_takeover() {
+                self.force_kafka_takeover(index, takeover, world)?;
             }
             if self.catalog.precopied(id).is_some() {
                 self.release_precopy(world)?;

@@ -98,8 +98,8 @@ impl SwitchArguments {
                 .id;
             admin.force_takeover(id).await?;
             output::progress(
-                "warning: writes, sessions, consumers and tokens that had not arrived are lost. Restart transactional \
- Kafka producers, and review the calls before you resume them",
+                "warning: writes, sessions, consumers and tokens that had not arrived are lost, including parts of \
+                 the last Kafka transactions. Restart their producers, and review the calls before you resume them",
             );
             return wait(&admin, id, &self.cluster, &environment).await;
         }

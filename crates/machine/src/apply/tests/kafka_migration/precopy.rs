@@ -158,6 +158,10 @@ fn offsets_are_inactive_until_the_switch() {
 
 #[test]
 fn forced_takeover_hides_no_lost_record() {
+    [1, 5].into_iter().for_each(force_without_batches);
+}
+
+fn force_without_batches(lost: usize) {
     let (mut blue, mut green) = clusters_at(Level(4));
     blue.create("t", 1, &[]);
     let (producer, by) = (
@@ -173,7 +177,9 @@ fn forced_takeover_hides_no_lost_record() {
     };
     send(&mut blue, 0).unwrap();
     let change = green.begin_precopy(&mut blue);
-    send(&mut blue, 2).unwrap();
+    for first in [2, 4, 6, 8, 10].into_iter().take(lost) {
+        send(&mut blue, first).unwrap();
+    }
     blue.commit_offset("g", 4);
     green.precopy_from(&blue);
     let fence = blue.machine.applied();
@@ -194,7 +200,9 @@ fn forced_takeover_hides_no_lost_record() {
             .map(|it| it.offset.0),
         Some(2)
     );
-    assert_eq!([send(&mut green, 0), send(&mut green, 2)], [Ok(0), Ok(2)]);
+    assert_eq!(send(&mut green, 0).ok(), (lost < 5).then_some(0));
+    assert_eq!(send(&mut green, 2), Ok(2));
     assert_eq!(green.range_of("t"), (0, 4));
+    assert!(green.machine.kafka().groups.contains_key("g"));
     assert_eq!(green.init("x", Some(by)), Err(Code::PRODUCER_FENCED));
 }
