@@ -598,7 +598,9 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn stream_consumers(&self) -> Result<ConsumerList, Error> {
-        self.http.get_json("/v1/consumers?topics=false").await
+        self.http
+            .call(HttpRequest::get("/v1/consumers").header("seachange-topics", "false"))
+            .await
     }
 
     /// Returns one consumer of a stream.

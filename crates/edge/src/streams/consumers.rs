@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use axum::Json;
 use axum::extract::Request;
-use axum::http::Uri;
+use axum::http::HeaderMap;
 use client::wire::{
     Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
     ConsumerRemoved, PinRequest,
@@ -15,7 +15,7 @@ use super::service;
 use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
-use crate::http::extract::{UrlPath, UrlQuery, parameter_bytes};
+use crate::http::extract::{UrlPath, UrlQuery};
 use crate::service::{Api, Written};
 
 problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);
@@ -41,13 +41,13 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
     get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
     params(
         ConsistencyParameter,
-        ("topics" = Option<bool>, Query, description = "Whether to include the offsets in plain topics. The default is true.", example = false),
+        ("Seachange-Topics" = Option<bool>, Header, description = "Whether to include the offsets in plain topics. The default is true.", example = false),
     ),
     responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), BarrierProblems),
 )]
 pub(crate) async fn list(
     api: Api,
-    uri: Uri,
+    headers: HeaderMap,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerList>, ApiError> {
     let index = api.read_barrier(consistency(parameters.consistency)).await?;
@@ -55,7 +55,8 @@ pub(crate) async fn list(
     let consumers = api.cluster.consumers();
     let streams = api.cluster.streams();
     let catalog = api.cluster.catalog();
-    let listed: Vec<_> = match parameter_bytes(&uri, "topics") {
+    // This is a header because released nodes reject unknown query parameters on this route.
+    let listed: Vec<_> = match headers.get("seachange-topics") {
         Some(value) if value == "false" => consumers.of_streams().collect(),
         Some(_) | None => consumers.iter().collect(),
     };
