@@ -48,7 +48,7 @@ impl Machine {
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         if self.catalog.active_producers().is_some() {
             return Err(StateError::Failed(
-                "the cluster is still storing the Kafka producers of its own takeover".to_owned(),
+                "the cluster is still storing the Kafka producers of its last takeover".to_owned(),
             ));
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);

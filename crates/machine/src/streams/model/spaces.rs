@@ -17,7 +17,7 @@ pub(crate) fn copied_space(takeover: ChangeId, stream: &str) -> String {
     format!("{COPIED}{takeover}:{stream}")
 }
 
-/// The assigned spaces. There are none below level 4.
+/// The assigned spaces. Only level 4 assigns any.
 #[derive(Debug, Default)]
 pub(super) struct Spaces {
     by_stream: BTreeMap<String, String>,

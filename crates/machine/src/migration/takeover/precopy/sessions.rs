@@ -13,7 +13,7 @@ use crate::{SessionId, StateError, StateRead};
 /// The first byte of a page's key. The applied index follows, so a later copy of a session replaces an earlier one.
 const PAGE: u8 = 0;
 
-/// Drops a session that cannot be decoded. Its client is told that it has expired.
+/// Drops a session that cannot be decoded. Its client then receives `session_expired`.
 fn decoded(page: &[(SessionId, Bytes)]) -> impl Iterator<Item = (SessionId, Session)> {
     page.iter()
         .filter_map(|(id, session)| Some((*id, Session::from_bytes(session).ok()?)))
