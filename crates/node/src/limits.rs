@@ -88,6 +88,8 @@ pub const APPLY_DELAY_MAX: Duration = Duration::from_millis(4);
 pub const PARK_RETRY: Duration = Duration::from_millis(200);
 /// Default size of the dirty rows that triggers a checkpoint.
 pub const CHECKPOINT_BYTES: usize = 32 << 20;
+/// Number of unsaved offsets that triggers a checkpoint during a takeover. Saving them blocks the applier.
+pub const CHECKPOINT_COPIED_OFFSETS: usize = 4096;
 /// Multiple of that size at which the applier waits for the checkpoint in progress.
 pub const DIRTY_CHECKPOINTS_MAX: usize = 4;
 /// Apply time that triggers a checkpoint. It bounds the time for replay after a restart.

@@ -19,7 +19,8 @@ use store::streams::{Streams, Trimmed};
 use tracing::info;
 
 use crate::limits::{
-    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX,
+    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL, PARK_RETRY,
+    REHEARSAL_BACKLOG_MAX,
 };
 use crate::metrics::Metrics;
 use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
@@ -501,14 +502,17 @@ impl Applier {
         if checkpoints.running {
             return Ok(());
         }
-        let bytes = self.shared.read().state.dirty_bytes();
+        let shared = self.shared.read();
+        let (bytes, offsets) = (shared.state.dirty_bytes(), shared.machine.unsaved_precopy_offsets());
+        drop(shared);
         self.metrics.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
         let requested = !checkpoints.requests.waiting.is_empty();
         let (bytes_max, applying_max) = self.checkpoint_after;
         // Dirty bytes alone do not bound the replay time: a row that is overwritten repeatedly counts once, but all of
         // its commands would be replayed.
-        let is_large = bytes >= bytes_max || checkpoints.applying >= applying_max;
+        let is_large =
+            bytes >= bytes_max || checkpoints.applying >= applying_max || offsets >= CHECKPOINT_COPIED_OFFSETS;
         let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
         // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
         // for a long time.

@@ -76,6 +76,10 @@ impl ConsumerStore {
             .extend(outdated.keys().map(|name| (stream.to_owned(), name.clone())));
     }
 
+    pub(crate) fn unsaved(&self) -> usize {
+        self.dirty.len()
+    }
+
     pub(crate) fn inactive(&self) -> &Consumers {
         &self.inactive
     }

@@ -42,6 +42,12 @@ impl Machine {
         changes.collect()
     }
 
+    /// Returns the number of consumers that the next checkpoint must save, while a pre-copy writes or deletes offsets.
+    #[must_use]
+    pub fn unsaved_precopy_offsets(&self) -> usize {
+        self.catalog.precopy.as_ref().map_or(0, |_| self.consumers.unsaved())
+    }
+
     fn space_for(&self, stream: &str) -> String {
         copied_space(self.catalog.takeover().map(|(id, _)| id).unwrap_or_default(), stream)
     }
