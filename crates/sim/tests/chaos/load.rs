@@ -65,7 +65,7 @@ fn value_of(document: &[u8]) -> String {
 /// The protocol that a reader uses.
 enum Reader {
     /// HTTP, against one fixed node. A follower confirms the read with its leader.
-    Http(Admin),
+    Http(Box<Admin>),
     /// The binary client protocol, against the leader.
     Frames(Client),
 }
@@ -113,7 +113,7 @@ impl Load {
             let options = Options::new(self.addresses.clone()).deadline(DEADLINES[0]);
             let admin = Admin::new(self.environment.clone(), options)?;
             let admin = admin.at(self.addresses[number % self.addresses.len()].clone())?;
-            readers.push(self.read(Reader::Http(admin), rng.fork()));
+            readers.push(self.read(Reader::Http(Box::new(admin)), rng.fork()));
             let client = self.client(&format!("reader {number}"), DEADLINES[number % DEADLINES.len()])?;
             readers.push(self.read(Reader::Frames(client), rng.fork()));
         }

@@ -70,7 +70,7 @@ fn producers_continue_before_and_after_cleanup() {
     old.create("t", 1, &[]);
     let producers = old.operate_all((0..2500).map(|_| Operation::NewProducer));
     let send = |run: &mut Run, number: usize, first| {
-        let producer = producers[number].clone().unwrap();
+        let producer = producers[number].unwrap();
         run.operate(batch(Some(Sequenced {
             producer,
             epoch: 0,
