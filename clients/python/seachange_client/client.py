@@ -8,6 +8,7 @@ from typing import Any, Self
 
 from . import wire
 from .addresses import parse_addresses
+from .batcher import Command
 from .cluster import Cluster
 from .documents import Collection
 from .errors import Refused
@@ -25,7 +26,8 @@ class Client:
 
     `at` lists nodes or proxies, each as HOST:PORT or as a URL. `timeout` is the number of seconds for which a request
     is retried. `ca_file` enables TLS and replaces the system's CAs. A `token` function is called, and `token_file` is
-    read, for every request. `key_file` defaults to `certificate_file` with the extension .key.
+    read, for every request. `key_file` defaults to `certificate_file` with the extension .key. With `batching`,
+    concurrent commands can share a request.
     """
 
     def __init__(
@@ -38,6 +40,7 @@ class Client:
         certificate_file: FilePath | None = None,
         key_file: FilePath | None = None,
         timeout: float = 30,
+        batching: bool = True,
     ) -> None:
         if not timeout > 0:
             raise ValueError("the timeout must be a positive number of seconds")
@@ -54,7 +57,7 @@ class Client:
                 tls.load_cert_chain(certificate_file, key_file or Path(certificate_file).with_suffix(".key"))
         source = _token_source(token) if token_file is None else _token_in(Path(token_file))
         self._cluster = Cluster(addresses, Transport(tls), source, timeout)
-        self._session = Session(self._cluster)
+        self._session = Session(self._cluster, batching)
 
     def app(self, name: str) -> "Application":
         return Application(self._cluster, self._session, name)
@@ -98,12 +101,9 @@ class Application:
 
         With `key`, another process can repeat the call. Raises `Refused` if the application refuses the command.
         """
-        path = wire.path("apps", self._name, "commands", command) + wire.query({"version": version})
-        if isinstance(payload, bytes):
-            request = Request("POST", path, Retry.IN_SESSION, payload, "application/octet-stream")
-        else:
-            request = Request("POST", path, Retry.IN_SESSION, wire.encode(payload))
-        return _reply(self._session.write(request, key), "reply")
+        is_json = not isinstance(payload, bytes)
+        encoded = wire.encode(payload) if is_json else payload
+        return _reply(self._session.send(Command(self._name, command, version, encoded, is_json), key), "reply")
 
     def query(self, query: str, payload: Any = None, *, stale: bool = False) -> Any:
         """Returns the query's result. Raises `Refused` if the application refuses the query."""

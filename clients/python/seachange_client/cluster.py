@@ -1,9 +1,10 @@
-"""Failover between addresses. Every decision to send a request again is made here."""
+"""Failover between addresses. It decides whether a request is sent again."""
 
 import json
 import random
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from . import wire
@@ -36,6 +37,21 @@ class NotServed(Exception):
         self.problem = problem
 
 
+@dataclass(frozen=True)
+class Attempts:
+    """Connects the attempts of a command that is sent first in a batch and then singly."""
+
+    # Why an earlier attempt of this write may have been applied.
+    doubt: str | None = None
+    # The token for the first attempt, if the caller has already obtained it.
+    token: str | None = field(default=None, repr=False)
+    # Whether the first attempt is also the last.
+    is_last: bool = False
+
+
+FRESH = Attempts()
+
+
 def pause(rounds: int) -> float:
     """Returns the backoff in seconds, with jitter."""
     return min(PAUSE_SECONDS_MIN * 2.0 ** min(rounds, 8), PAUSE_SECONDS_MAX) * random.uniform(0.5, 1)
@@ -48,7 +64,7 @@ class Cluster:
         self.timeout = timeout
         self._addresses = addresses
         self._transport = transport
-        self._token = token
+        self.token = token
         # Threads share these two hints without a lock. A lost update costs at most one attempt.
         self._first = 0
         self._confirmed: Address | None = None
@@ -56,8 +72,8 @@ class Cluster:
     def deadline(self) -> float:
         return time.monotonic() + self.timeout
 
-    def json(self, request: Request, deadline: float | None = None) -> Any:
-        return self.call(request, Response.json, deadline)
+    def json(self, request: Request, deadline: float | None = None, attempts: Attempts = FRESH) -> Any:
+        return self.call(request, Response.json, deadline, attempts)
 
     def get(self, path: str, headers: dict[str, str] | None = None) -> Any:
         return self.json(Request("GET", path, Retry.ALWAYS, headers=headers or {}))
@@ -89,11 +105,12 @@ class Cluster:
         if self._addresses[self._first] == address:
             self._first = (self._addresses.index(address) + 1) % len(self._addresses)
 
-    def call(self, request: Request, read: Callable[[Response], T], deadline: float | None = None) -> T:
+    def call(
+        self, request: Request, read: Callable[[Response], T], deadline: float | None = None, attempts: Attempts = FRESH
+    ) -> T:
         """Sends the request until `read` accepts a 2xx response, an error is final, or the deadline passes."""
         deadline = deadline or self.deadline()
-        # Why an earlier attempt of this write may have been applied.
-        doubt: str | None = None
+        doubt, token = attempts.doubt, attempts.token
         last = Unavailable("unavailable", "the timeout passed before the request was sent")
         rounds = timeouts = 0
         while time.monotonic() < deadline:
@@ -103,7 +120,7 @@ class Cluster:
                     break
                 try:
                     self._probe(address, rounds, deadline)
-                    return self._attempt(address, request, read, self._limit(request, timeouts, deadline))
+                    return self._attempt(address, request, read, self._limit(request, timeouts, deadline), token)
                 except NoResponse as error:
                     self.avoid(address)
                     if error.was_sent and request.retry is Retry.NEVER:
@@ -123,7 +140,10 @@ class Cluster:
                     if doubt is None:
                         raise
                     raise OutcomeUnknown("outcome_unknown", doubt) from error
-            if untrusted == len(self._addresses):
+                token = None
+                if attempts.is_last:
+                    break
+            if attempts.is_last or untrusted == len(self._addresses):
                 break
             time.sleep(max(0, min(pause(rounds), deadline - time.monotonic())))
             rounds += 1
@@ -152,8 +172,10 @@ class Cluster:
             error.was_sent = False
             raise
 
-    def _attempt(self, address: Address, request: Request, read: Callable[[Response], T], seconds: float) -> T:
-        response = self._transport.send(address, request, self._token(), seconds)
+    def _attempt(
+        self, address: Address, request: Request, read: Callable[[Response], T], seconds: float, token: str | None
+    ) -> T:
+        response = self._transport.send(address, request, token or self.token(), seconds)
         if not 200 <= response.status < 300:
             raise _error(response)
         result = read(response)

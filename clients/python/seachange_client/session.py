@@ -3,9 +3,10 @@
 import os
 import threading
 import time
-from dataclasses import replace
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from .batcher import Batcher, Command
 from .cluster import Cluster
 from .errors import OutcomeUnknown, Unavailable
 from .wire import Request, Retry
@@ -24,11 +25,14 @@ class IdempotencyKey(NamedTuple):
 
 
 class Session:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, is_batching: bool = True) -> None:
+        self._is_batching = is_batching
         self._cluster = cluster
         self._lock = threading.Condition()
-        self._unfinished: set[IdempotencyKey] = set()
-        self._last: IdempotencyKey | None = None
+        self._current: Batcher | None = None
+        # Writes get consecutive tickets. The set holds the session and the ticket of each unfinished write.
+        self._tickets = 0
+        self._unfinished: set[tuple[Batcher, int]] = set()
         self._used = 0.0
         self._process = os.getpid()
 
@@ -37,47 +41,53 @@ class Session:
 
     def write(self, request: Request, key: IdempotencyKey | None = None) -> Any:
         """Sends a write to a route that supports sessions, and returns the JSON response."""
+        if key is None:
+            return self._in_window(lambda batcher, deadline: batcher.write(request, deadline))
+        return self._cluster.json(request.in_session(key.session, key.sequence))
+
+    def send(self, command: Command, key: IdempotencyKey | None = None) -> Any:
+        """Like `write`, but the command can share a request with concurrent ones."""
+        if key is None and self._is_batching and command.fits_in_batch():
+            return self._in_window(lambda batcher, deadline: batcher.send(command, deadline))
+        return self.write(command.single_request(), key)
+
+    def _in_window(self, write: Callable[[Batcher, float], Any]) -> Any:
         deadline = self._cluster.deadline()
-        is_own = key is None
-        key = key or self._next_key(deadline)
-        headers = {"Seachange-Session": str(key.session), "Seachange-Sequence": str(key.sequence)}
+        batcher, ticket = self._enter(deadline)
         try:
-            return self._cluster.json(replace(request, headers=request.headers | headers), deadline)
+            return write(batcher, deadline)
         except OutcomeUnknown as error:
             if error.code == "session_expired":
-                self._discard(key.session)
+                self._discard(batcher)
             raise
         finally:
-            if is_own:
-                with self._lock:
-                    self._unfinished.discard(key)
-                    self._lock.notify_all()
+            with self._lock:
+                self._unfinished.discard((batcher, ticket))
+                self._lock.notify_all()
 
-    def _next_key(self, deadline: float) -> IdempotencyKey:
+    def _enter(self, deadline: float) -> tuple[Batcher, int]:
         if self._process != os.getpid():
             # A forked process would repeat its parent's sequence numbers, and receive its parent's replies.
-            self._lock, self._last, self._process = threading.Condition(), None, os.getpid()
+            self._lock, self._current, self._process = threading.Condition(), None, os.getpid()
             self._unfinished = set()
         if not self._lock.acquire(timeout=max(deadline - time.monotonic(), 0)):
             raise Unavailable("unavailable", "no session could be opened in time")
         try:
             if not self._lock.wait_for(self._has_window, max(deadline - time.monotonic(), 0)):
                 raise Unavailable("unavailable", "earlier writes did not finish in time")
-            if self._last is None or time.monotonic() - self._used > IDLE_SECONDS_MAX:
-                self._last = IdempotencyKey(self.open(deadline), 0)
+            if self._current is None or time.monotonic() - self._used > IDLE_SECONDS_MAX:
+                self._current = Batcher(self._cluster, self.open(deadline))
             self._used = time.monotonic()
-            self._last = IdempotencyKey(self._last.session, self._last.sequence + 1)
-            self._unfinished.add(self._last)
-            return self._last
+            self._tickets += 1
+            self._unfinished.add((self._current, self._tickets))
+            return self._current, self._tickets
         finally:
             self._lock.release()
 
     def _has_window(self) -> bool:
-        if self._last is None:
-            return True
-        return IdempotencyKey(self._last.session, self._last.sequence + 1 - WINDOW) not in self._unfinished
+        return (self._current, self._tickets + 1 - WINDOW) not in self._unfinished
 
-    def _discard(self, session: int) -> None:
+    def _discard(self, batcher: Batcher) -> None:
         with self._lock:
-            if self._last is not None and self._last.session == session:
-                self._last = None
+            if self._current is batcher:
+                self._current = None

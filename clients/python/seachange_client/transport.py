@@ -62,6 +62,16 @@ class Response:
         except ValueError:
             raise NoResponse(self.address, f"the response with status {self.status} is not JSON") from None
 
+    def line(self, deadline: float) -> bytes:
+        """Returns the next line of the body, which is empty at the end."""
+        try:
+            seconds = max(deadline - time.monotonic(), 0.001)
+            if not self._response.isclosed() and seconds < (self._socket.gettimeout() or 0):
+                self._socket.settimeout(seconds)
+            return self._response.readline()
+        except NETWORK_ERRORS as error:
+            raise NoResponse(self.address, error) from error
+
     def chunk(self, seconds: float) -> bytes:
         """Returns the next part of the body, which is empty at the end."""
         try:

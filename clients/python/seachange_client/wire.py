@@ -2,7 +2,7 @@
 
 import base64
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Any
 from urllib.parse import quote
@@ -28,6 +28,10 @@ class Request:
     body: bytes | None = None
     content_type: str = "application/json"
     headers: dict[str, str] = field(default_factory=dict)
+
+    def in_session(self, session: int, sequence: int) -> "Request":
+        headers = {"Seachange-Session": str(session), "Seachange-Sequence": str(sequence)}
+        return replace(self, headers=self.headers | headers)
 
 
 def path(*segments: str | bytes) -> str:

@@ -1,6 +1,6 @@
 import { Cluster } from "./cluster.js";
 import { Collection } from "./documents.js";
-import type { Integer } from "./json.js";
+import { type Integer } from "./json.js";
 import { type IdempotencyKey, Session } from "./session.js";
 import { Stream } from "./streams.js";
 import { Table } from "./tables.js";
@@ -17,6 +17,8 @@ export interface ClientOptions {
     key?: string | Uint8Array;
     /** The time for which a request is retried. The default is 30,000. */
     timeoutMs?: number;
+    /** Whether concurrent commands can share a request. The default is true. */
+    batching?: boolean;
 }
 export interface SendOptions {
     /** The payload version. The default is 1. */

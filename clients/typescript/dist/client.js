@@ -3,6 +3,7 @@ import { parseAddresses } from "./addresses.js";
 import { Cluster } from "./cluster.js";
 import { Collection } from "./documents.js";
 import { Refused } from "./errors.js";
+import { stringifyJson } from "./json.js";
 import { Session } from "./session.js";
 import { Stream } from "./streams.js";
 import { Table } from "./tables.js";
@@ -25,7 +26,7 @@ export class Client {
         const addresses = parseAddresses(at, { tls: (ca ?? certificate) !== undefined, token: token !== undefined });
         const current = async () => token === undefined ? undefined : checked(typeof token === "string" ? token : await token());
         this.#cluster = new Cluster(addresses, this.transport(options), current, timeoutMs);
-        this.#session = new Session(this.#cluster);
+        this.#session = new Session(this.#cluster, options.batching ?? true);
     }
     app(name) {
         return new Application(this.#cluster, this.#session, name);
@@ -71,11 +72,9 @@ export class Application {
      * if the application refuses the command.
      */
     async send(command, payload, { version = 1, key } = {}) {
-        const path = wire.path("apps", this.name, "commands", command) + wire.query({ version });
-        const body = payload instanceof Uint8Array
-            ? { body: payload, headers: { "content-type": "application/octet-stream" } }
-            : wire.jsonBody(payload);
-        return replyOf(await this.#session.write({ method: "POST", path, ...body }, key), "reply");
+        const encoded = payload instanceof Uint8Array ? payload : stringifyJson(payload);
+        const result = await this.#session.send({ application: this.name, name: command, version, payload: encoded }, key);
+        return replyOf(result, "reply");
     }
     /** Returns the query's result. Throws `Refused` if the application refuses the query. */
     async query(query, payload, options = {}) {

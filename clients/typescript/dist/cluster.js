@@ -1,4 +1,4 @@
-// Failover between addresses. Every decision to send a request again is made here.
+// Failover between addresses. It decides whether a request is sent again.
 import { Failed, OutcomeUnknown, Unavailable } from "./errors.js";
 import { Exchange, NoResponse } from "./transport.js";
 import { query } from "./wire.js";
@@ -13,7 +13,7 @@ const NOT_SERVED = [421, 503, 507];
 /** The node may have passed the request on, and another attempt may succeed. */
 const INTERRUPTED = ["outcome_unknown", "timeout", "disk_damaged"];
 /** These errors can have a log index although the cluster did not look up the result of an earlier attempt. */
-const NOT_DEDUPLICATED = ["permission_denied", "served_elsewhere"];
+export const NOT_DEDUPLICATED = ["permission_denied", "served_elsewhere"];
 /** Waits for the backoff, with jitter. */
 export function pause(rounds, deadline) {
     const delayMs = Math.min(PAUSE_MS_MIN * 2 ** rounds, PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
@@ -36,8 +36,11 @@ export class Cluster {
     deadline() {
         return performance.now() + this.timeoutMs;
     }
-    json(request, deadline) {
-        return this.call(request, (exchange) => exchange.json(), deadline);
+    token() {
+        return this.#token();
+    }
+    json(request, deadline, attempts) {
+        return this.call(request, (exchange) => exchange.json(), deadline, attempts);
     }
     get(path, headers) {
         return this.json({ method: "GET", path, retry: "always", headers });
@@ -64,9 +67,8 @@ export class Cluster {
             this.#first = (this.#first + 1) % this.addresses.length;
     }
     /** Sends the request until `read` accepts a 2xx response, an error is final, or the deadline passes. */
-    async call(request, read, deadline = this.deadline()) {
-        // Why an earlier attempt of this write may have been applied.
-        let doubt;
+    async call(request, read, deadline = this.deadline(), attempts = {}) {
+        let { doubt, token } = attempts;
         let last = new Unavailable("unavailable", "the timeout passed before the request was sent");
         let timeouts = 0;
         for (let rounds = 0; performance.now() < deadline; rounds++) {
@@ -77,9 +79,10 @@ export class Cluster {
                 try {
                     await this.#probe(address, request, rounds, deadline);
                     const limitMs = request.retry === "never" ? Infinity : this.timeoutMs * FIRST_ATTEMPT_SHARE * 2 ** timeouts;
-                    return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()));
+                    return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()), token);
                 }
                 catch (error) {
+                    token = undefined;
                     if (error instanceof Unavailable) {
                         last = error;
                     }
@@ -98,9 +101,11 @@ export class Cluster {
                     this.avoid(address);
                     if (doubt !== undefined && request.retry === "never")
                         throw new OutcomeUnknown("outcome_unknown", doubt);
+                    if (attempts.isLast)
+                        break;
                 }
             }
-            if (untrusted === this.addresses.length)
+            if (attempts.isLast || untrusted === this.addresses.length)
                 break;
             await pause(rounds, deadline);
         }
@@ -129,8 +134,8 @@ export class Cluster {
             throw error;
         }
     }
-    async #attempt(address, request, read, limitMs) {
-        const token = await this.#token();
+    async #attempt(address, request, read, limitMs, token) {
+        token ??= await this.#token();
         const headers = token === undefined ? request.headers : { ...request.headers, authorization: `Bearer ${token}` };
         const exchange = await new Exchange(address, { ...request, headers }, limitMs).start(this.#transport);
         if (exchange.status < 200 || exchange.status >= 300)

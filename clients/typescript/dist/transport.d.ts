@@ -28,7 +28,7 @@ export declare class Exchange {
     #private;
     readonly address: string;
     private readonly request;
-    private readonly limitMs;
+    readonly limitMs: number;
     status: number;
     /** `limitMs` limits the wait for the headers, and for each part of the body. */
     constructor(address: string, request: Request, limitMs: number);

@@ -1,3 +1,4 @@
+import { type Integer } from "./json.js";
 /** A key is a `Uint8Array` if it is not UTF-8. */
 export type Key = string | Uint8Array;
 export type Parameters = Record<string, Key | number | boolean | undefined>;
@@ -17,6 +18,9 @@ export interface Request {
     headers?: Record<string, string>;
     signal?: AbortSignal;
 }
+/** A request to a route that supports sessions. */
+export type Write = Omit<Request, "retry">;
+export declare function inSession(request: Write, session: Integer, sequence: Integer): Request;
 /** Returns the path of a route under /v1. */
 export declare function path(...segments: Key[]): string;
 /** Returns false for the segments that `fetch` and proxies remove from a path. */

@@ -1,5 +1,9 @@
 // Requests, and the encodings of the HTTP API.
 import { stringifyJson } from "./json.js";
+export function inSession(request, session, sequence) {
+    const headers = { ...request.headers, "seachange-session": `${session}`, "seachange-sequence": `${sequence}` };
+    return { ...request, headers, retry: "in-session" };
+}
 /** Returns the path of a route under /v1. */
 export function path(...segments) {
     if (!segments.every(fitsInPath)) {

@@ -3,7 +3,7 @@ import { parseAddresses } from "./addresses.js";
 import { Cluster } from "./cluster.js";
 import { Collection } from "./documents.js";
 import { Refused } from "./errors.js";
-import type { Integer } from "./json.js";
+import { type Integer, stringifyJson } from "./json.js";
 import { type IdempotencyKey, Session } from "./session.js";
 import { Stream } from "./streams.js";
 import { Table } from "./tables.js";
@@ -22,6 +22,8 @@ export interface ClientOptions {
   key?: string | Uint8Array;
   /** The time for which a request is retried. The default is 30,000. */
   timeoutMs?: number;
+  /** Whether concurrent commands can share a request. The default is true. */
+  batching?: boolean;
 }
 
 export interface SendOptions {
@@ -48,7 +50,7 @@ export class Client {
     const current = async () =>
       token === undefined ? undefined : checked(typeof token === "string" ? token : await token());
     this.#cluster = new Cluster(addresses, this.transport(options), current, timeoutMs);
-    this.#session = new Session(this.#cluster);
+    this.#session = new Session(this.#cluster, options.batching ?? true);
   }
 
   app(name: string): Application {
@@ -104,12 +106,9 @@ export class Application {
    * if the application refuses the command.
    */
   async send<T = unknown>(command: string, payload: unknown, { version = 1, key }: SendOptions = {}): Promise<T> {
-    const path = wire.path("apps", this.name, "commands", command) + wire.query({ version });
-    const body =
-      payload instanceof Uint8Array
-        ? { body: payload, headers: { "content-type": "application/octet-stream" } }
-        : wire.jsonBody(payload);
-    return replyOf(await this.#session.write({ method: "POST", path, ...body }, key), "reply") as T;
+    const encoded = payload instanceof Uint8Array ? payload : stringifyJson(payload);
+    const result = await this.#session.send({ application: this.name, name: command, version, payload: encoded }, key);
+    return replyOf(result, "reply") as T;
   }
 
   /** Returns the query's result. Throws `Refused` if the application refuses the query. */

@@ -1,4 +1,4 @@
-// Failover between addresses. Every decision to send a request again is made here.
+// Failover between addresses. It decides whether a request is sent again.
 import { Failed, OutcomeUnknown, type Problem, Unavailable } from "./errors.js";
 import { Exchange, NoResponse, type Transport } from "./transport.js";
 import { type Parameters, query, type Request } from "./wire.js";
@@ -14,9 +14,19 @@ const NOT_SERVED = [421, 503, 507];
 /** The node may have passed the request on, and another attempt may succeed. */
 const INTERRUPTED = ["outcome_unknown", "timeout", "disk_damaged"];
 /** These errors can have a log index although the cluster did not look up the result of an earlier attempt. */
-const NOT_DEDUPLICATED = ["permission_denied", "served_elsewhere"];
+export const NOT_DEDUPLICATED = ["permission_denied", "served_elsewhere"];
 
 type Read<T> = (exchange: Exchange) => T | Promise<T>;
+
+/** Connects the attempts of a command that is sent first in a batch and then singly. */
+export interface Attempts {
+  /** Why an earlier attempt of this write may have been applied. */
+  doubt?: string;
+  /** The token for the first attempt, if the caller has already obtained it. */
+  token?: string;
+  /** Whether the first attempt is also the last. */
+  isLast?: boolean;
+}
 
 /** Waits for the backoff, with jitter. */
 export function pause(rounds: number, deadline: number): Promise<void> {
@@ -45,8 +55,12 @@ export class Cluster {
     return performance.now() + this.timeoutMs;
   }
 
-  json<T>(request: Request, deadline?: number): Promise<T> {
-    return this.call(request, (exchange) => exchange.json() as Promise<T>, deadline);
+  token(): Promise<string | undefined> {
+    return this.#token();
+  }
+
+  json<T>(request: Request, deadline?: number, attempts?: Attempts): Promise<T> {
+    return this.call(request, (exchange) => exchange.json() as Promise<T>, deadline, attempts);
   }
 
   get<T>(path: string, headers?: Record<string, string>): Promise<T> {
@@ -80,9 +94,8 @@ export class Cluster {
   }
 
   /** Sends the request until `read` accepts a 2xx response, an error is final, or the deadline passes. */
-  async call<T>(request: Request, read: Read<T>, deadline = this.deadline()): Promise<T> {
-    // Why an earlier attempt of this write may have been applied.
-    let doubt: string | undefined;
+  async call<T>(request: Request, read: Read<T>, deadline = this.deadline(), attempts: Attempts = {}): Promise<T> {
+    let { doubt, token } = attempts;
     let last = new Unavailable("unavailable", "the timeout passed before the request was sent");
     let timeouts = 0;
     for (let rounds = 0; performance.now() < deadline; rounds++) {
@@ -92,8 +105,9 @@ export class Cluster {
         try {
           await this.#probe(address, request, rounds, deadline);
           const limitMs = request.retry === "never" ? Infinity : this.timeoutMs * FIRST_ATTEMPT_SHARE * 2 ** timeouts;
-          return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()));
+          return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()), token);
         } catch (error) {
+          token = undefined;
           if (error instanceof Unavailable) {
             last = error;
           } else if (error instanceof NoResponse) {
@@ -106,9 +120,10 @@ export class Cluster {
           }
           this.avoid(address);
           if (doubt !== undefined && request.retry === "never") throw new OutcomeUnknown("outcome_unknown", doubt);
+          if (attempts.isLast) break;
         }
       }
-      if (untrusted === this.addresses.length) break;
+      if (attempts.isLast || untrusted === this.addresses.length) break;
       await pause(rounds, deadline);
     }
     throw doubt === undefined ? last : new OutcomeUnknown("outcome_unknown", doubt);
@@ -136,8 +151,8 @@ export class Cluster {
     }
   }
 
-  async #attempt<T>(address: string, request: Request, read: Read<T>, limitMs: number): Promise<T> {
-    const token = await this.#token();
+  async #attempt<T>(address: string, request: Request, read: Read<T>, limitMs: number, token?: string): Promise<T> {
+    token ??= await this.#token();
     const headers = token === undefined ? request.headers : { ...request.headers, authorization: `Bearer ${token}` };
     const exchange = await new Exchange(address, { ...request, headers }, limitMs).start(this.#transport);
     if (exchange.status < 200 || exchange.status >= 300) throw await errorOf(exchange);

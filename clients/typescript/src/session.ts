@@ -1,8 +1,9 @@
 // Gives each write an idempotency key, so that the cluster applies it once however often it is sent.
+import { Batcher, type Command, fitsInBatch, type Result, singleRequest } from "./batcher.js";
 import type { Cluster } from "./cluster.js";
 import { OutcomeUnknown } from "./errors.js";
 import type { Integer } from "./json.js";
-import type { Request } from "./wire.js";
+import { inSession, type Request, type Write } from "./wire.js";
 
 /** The cluster expires a session after 30 idle minutes. */
 const IDLE_MS_MAX = 20 * 60 * 1000;
@@ -15,18 +16,19 @@ export interface IdempotencyKey {
   sequence: Integer;
 }
 
-interface OpenSession {
-  id: Promise<Integer>;
-  sequence: number;
-}
-
 export class Session {
-  #current?: OpenSession;
+  #current?: Promise<Batcher>;
   #usedMs = 0;
-  /** For each recent write, a promise that resolves when it and all earlier writes have finished. */
-  readonly #finished: Promise<void>[] = [];
+  // Writes get consecutive tickets. A write runs when its ticket is less than `#oldest + WINDOW`.
+  #tickets = 0;
+  #oldest = 0;
+  readonly #finished = new Set<number>();
+  readonly #waiting = new Map<number, () => void>();
 
-  constructor(private readonly cluster: Cluster) {}
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly isBatching = true,
+  ) {}
 
   async open(deadline?: number): Promise<Integer> {
     const request: Request = { method: "POST", path: "/v1/sessions", retry: "always" };
@@ -34,43 +36,48 @@ export class Session {
   }
 
   /** Sends a write to a route that supports sessions, and returns the JSON response. */
-  async write<T>(request: Omit<Request, "retry">, key?: IdempotencyKey): Promise<T> {
+  write<T>(request: Write, key?: IdempotencyKey): Promise<T> {
+    if (key) return this.cluster.json(inSession(request, key.session, key.sequence));
+    return this.#inWindow((batcher, deadline) => batcher.write(request, deadline));
+  }
+
+  /** Like `write`, but the command can share a request with concurrent ones. */
+  send(command: Command, key?: IdempotencyKey): Promise<Result> {
+    if (key || !this.isBatching || !fitsInBatch(command)) return this.write(singleRequest(command), key);
+    return this.#inWindow((batcher, deadline) => batcher.send(command, deadline));
+  }
+
+  async #inWindow<T>(write: (batcher: Batcher, deadline: number) => Promise<T>): Promise<T> {
     const deadline = this.cluster.deadline();
-    const send = ({ session, sequence }: IdempotencyKey) => {
-      const headers = { ...request.headers, "seachange-session": `${session}`, "seachange-sequence": `${sequence}` };
-      return this.cluster.json<T>({ ...request, headers, retry: "in-session" }, deadline);
-    };
-    if (key) return send(key);
-    return this.#inWindow(async () => {
-      const current = this.#use(deadline);
-      try {
-        return await send({ session: await current.id, sequence: ++current.sequence });
-      } catch (error) {
-        if (error instanceof OutcomeUnknown && error.code === "session_expired") this.#discard(current);
-        throw error;
+    const ticket = this.#tickets++;
+    if (ticket >= this.#oldest + WINDOW) await new Promise<void>((resume) => this.#waiting.set(ticket, resume));
+    const current = this.#use(deadline);
+    try {
+      return await write(await current, deadline);
+    } catch (error) {
+      if (error instanceof OutcomeUnknown && error.code === "session_expired") this.#discard(current);
+      throw error;
+    } finally {
+      this.#finished.add(ticket);
+      for (; this.#finished.delete(this.#oldest); this.#oldest++) {
+        this.#waiting.get(this.#oldest + WINDOW)?.();
+        this.#waiting.delete(this.#oldest + WINDOW);
       }
-    });
+    }
   }
 
-  #inWindow<T>(write: () => Promise<T>): Promise<T> {
-    const previous = this.#finished.at(-1);
-    const turn = this.#finished.length >= WINDOW ? this.#finished.shift() : undefined;
-    const result = turn ? turn.then(write) : write();
-    this.#finished.push(Promise.allSettled([previous, result]).then(() => undefined));
-    return result;
-  }
-
-  #use(deadline: number): OpenSession {
-    if (!this.#current || Date.now() - this.#usedMs > IDLE_MS_MAX) {
-      const opening = { id: this.open(deadline), sequence: 0 };
-      opening.id.catch(() => this.#discard(opening));
+  #use(deadline: number): Promise<Batcher> {
+    const nowMs = Date.now();
+    if (!this.#current || nowMs - this.#usedMs > IDLE_MS_MAX) {
+      const opening = this.open(deadline).then((session) => new Batcher(this.cluster, session));
+      opening.catch(() => this.#discard(opening));
       this.#current = opening;
     }
-    this.#usedMs = Date.now();
+    this.#usedMs = nowMs;
     return this.#current;
   }
 
-  #discard(session: OpenSession): void {
+  #discard(session: Promise<Batcher>): void {
     if (this.#current === session) this.#current = undefined;
   }
 }

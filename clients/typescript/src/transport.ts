@@ -55,7 +55,7 @@ export class Exchange {
   constructor(
     readonly address: string,
     private readonly request: Request,
-    private readonly limitMs: number,
+    readonly limitMs: number,
   ) {}
 
   async start(transport: Transport): Promise<this> {

@@ -1,5 +1,5 @@
 // Requests, and the encodings of the HTTP API.
-import { stringifyJson } from "./json.js";
+import { type Integer, stringifyJson } from "./json.js";
 
 /** A key is a `Uint8Array` if it is not UTF-8. */
 export type Key = string | Uint8Array;
@@ -21,6 +21,14 @@ export interface Request {
   body?: Uint8Array;
   headers?: Record<string, string>;
   signal?: AbortSignal;
+}
+
+/** A request to a route that supports sessions. */
+export type Write = Omit<Request, "retry">;
+
+export function inSession(request: Write, session: Integer, sequence: Integer): Request {
+  const headers = { ...request.headers, "seachange-session": `${session}`, "seachange-sequence": `${sequence}` };
+  return { ...request, headers, retry: "in-session" };
 }
 
 /** Returns the path of a route under /v1. */
