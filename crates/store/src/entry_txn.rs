@@ -13,6 +13,7 @@ pub struct EntryTxn<'a> {
     /// The batches of Kafka producers, each with its stream and base offset.
     batches: Vec<(String, Offset, Bytes)>,
     batch_bytes_max: usize,
+    defers_reads: bool,
 }
 
 /// The buffered events of one stream.
@@ -44,7 +45,13 @@ impl<'a> EntryTxn<'a> {
             buffers: Vec::new(),
             batches: Vec::new(),
             batch_bytes_max: usize::MAX,
+            defers_reads: false,
         }
+    }
+
+    /// Stops reading replaced rows from the disk. The caller must subtract [`State::correction`] from the state machine's digest.
+    pub fn defer_reads(&mut self) {
+        self.defers_reads = true;
     }
 
     /// Splits a stream's events into batches of about [`STREAM_BATCH_BYTES`]. Level 1 writes a single batch, regardless
@@ -150,6 +157,9 @@ impl StateTxn for EntryTxn<'_> {
         key: &[u8],
         row: Option<(Row, RowHash)>,
     ) -> Result<Option<RowHash>, StateError> {
+        if self.defers_reads {
+            return Ok(self.state.replace_deferring(table, key, row));
+        }
         self.state.replace(table, key, row)
     }
 

@@ -1,7 +1,7 @@
 //! On-disk storage: the log, the state, the streams, snapshots, and their format numbers.
 //!
 //! This crate stores records, rows and events as opaque data. It does not know what an entry means or who submitted it.
-//! It accesses files only through [`environment::Disk`], except for the fjall backend of the state, which opens its
+//! It accesses files only through [`environment::Disk`], except for the storage engine of the state, which opens its
 //! own. It makes no decisions based on a clock, although the log measures its syncs. It never panics on corrupt data,
 //! and instead returns an error that names the file and the offset.
 //!

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use machine::{Row, Shape, StateRead, TableId};
-use store::state::{FjallBackend, FjallOptions, State, StateOptions};
+use store::state::{DiskBackend, DiskOptions, State, StateOptions};
 
 const TABLE: TableId = TableId(1);
 const CACHE_BYTES: usize = 6 << 20;
@@ -51,7 +51,7 @@ fn checkpoint(state: &mut State) {
 /// Runs `fill` on a new state, and checks that the state then holds at most the cache's size, and at least a third of it.
 fn assert_cache_is_bounded(fill: impl FnOnce(&mut State)) {
     let directory = tempfile::tempdir().unwrap();
-    let backend = Arc::new(FjallBackend::open(directory.path(), FjallOptions::default()).unwrap());
+    let backend = Arc::new(DiskBackend::open(directory.path(), DiskOptions::default()).unwrap());
     let options = StateOptions {
         cache_bytes: CACHE_BYTES,
     };

@@ -102,7 +102,17 @@ const EXCEPTIONS: [(&str, &str, &str); 4] = [
         "it waits for fjall's worker, which is a real thread, and the simulator has another backend",
     ),
     (
-        "crates/store/src/state/fjall/throttle.rs",
+        "crates/store/src/state/tree/mod.rs",
+        "std::thread::sleep",
+        "the storage engine has its own threads, and the simulator has another backend",
+    ),
+    (
+        "crates/store/src/state/tree/compactor.rs",
+        "std::thread::Builder",
+        "the storage engine has its own threads, and the simulator has another backend",
+    ),
+    (
+        "crates/store/src/state/throttle.rs",
         "std::thread::sleep",
         "the simulator has another backend, and the pauses do not affect any result",
     ),

@@ -45,6 +45,8 @@ pub const STREAM_SEGMENT: Format = Format::new("stream segment", b"SEASTRM\n", 1
 pub const STREAM_INDEX: Format = Format::new("stream index", b"SEAINDX\n", 1);
 /// A snapshot of the whole state at one index.
 pub const SNAPSHOT: Format = Format::new("snapshot", b"SEASNAP\n", 1);
+/// A snapshot that lists the storage engine's files instead of the rows. It requires level 4.
+pub const FILE_SNAPSHOT: Format = Format::new("snapshot", b"SEASNAP\n", 2);
 /// The local metadata that a node must read before it opens any other file.
 pub const METADATA: Format = Format::new("notes", b"SEANOTE\n", 1);
 /// The first committed entries of recent terms.

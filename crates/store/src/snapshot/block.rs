@@ -15,11 +15,13 @@ pub(super) enum Kind {
     Rows = 2,
     /// The count and checksums of all rows.
     End = 3,
+    /// The list of files, which ends a file snapshot.
+    Files = 4,
 }
 
 impl Kind {
     fn of(number: u8) -> Option<Kind> {
-        [Kind::Header, Kind::Rows, Kind::End]
+        [Kind::Header, Kind::Rows, Kind::End, Kind::Files]
             .into_iter()
             .find(|kind| *kind as u8 == number)
     }

@@ -78,13 +78,42 @@ impl Snapshots {
     /// # Errors
     /// Returns [`Error::Disk`] on an I/O error.
     pub fn adopt(&self, from: &Path, index: Index) -> Result<(), Error> {
+        if from.parent() != Some(&self.directory)
+            && let Some(files) = Reader::open(&*self.disk, from)?.files()
+        {
+            let target = files.directory(&self.path(index));
+            // A directory with the same name has the same files, which may be damaged.
+            if self.disk.exists(&target).map_err(Error::disk(&target))? {
+                self.disk.remove_dir_all(&target).map_err(Error::disk(&target))?;
+            }
+            let moved = self.disk.rename(&files.directory(from), &target);
+            moved
+                .and_then(|()| self.disk.sync_dir(&self.directory))
+                .map_err(Error::disk(&target))?;
+        }
         self.disk.rename(from, &self.path(index)).map_err(Error::disk(from))?;
         self.disk
             .sync_dir(&self.directory)
             .map_err(Error::disk(&self.directory))
     }
 
-    /// Removes a snapshot.
+    /// Deletes the directories of files, except for those in `needed`.
+    ///
+    /// # Errors
+    /// Returns [`Error::Disk`] on an I/O error.
+    pub fn remove_files_except(&self, needed: &[PathBuf]) -> Result<(), Error> {
+        for entry in self.disk.list(&self.directory).map_err(Error::disk(&self.directory))? {
+            let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
+            if entry.is_dir && name.starts_with(super::files::DIRECTORY_PREFIX) && !needed.contains(&entry.path) {
+                self.disk
+                    .remove_dir_all(&entry.path)
+                    .map_err(Error::disk(&entry.path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a snapshot, but not its directory of files.
     ///
     /// # Errors
     /// Returns [`Error::Disk`] on an I/O error.

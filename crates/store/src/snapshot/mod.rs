@@ -10,6 +10,8 @@
 //! [`Header`]. It is followed by the rows, ordered by table and key. The last block contains their count and checksums,
 //! and a file without it is invalid.
 //!
+//! In a *file snapshot*, the header is followed only by a [`FileList`].
+//!
 //! A data directory stores snapshots under `snapshots`, named after their 20-digit index. The streams' segments are not
 //! copied there. A *bundle* is a directory with a file named `snapshot` and, under `streams`, the segments that its
 //! recipient lacks.
@@ -17,15 +19,19 @@
 mod block;
 mod directory;
 mod error;
+mod export;
+mod files;
 mod header;
 mod reader;
 mod writer;
 
 pub use directory::{SNAPSHOT_FILE, STREAMS_DIRECTORY, Snapshots};
 pub use error::Error;
+pub use export::RowExport;
+pub use files::FileList;
 pub use header::{Header, SegmentExtent, StreamExtent};
 pub use reader::Reader;
-pub use writer::write;
+pub use writer::{write, write_within};
 
 #[cfg(test)]
 mod tests;

@@ -4,11 +4,13 @@ use bytes::Bytes;
 use environment::{Disk, File};
 use machine::log::codec;
 use machine::log::codec::Codec;
-use machine::{Row, RowSums, Shape, TableId};
+use machine::{NODE_TABLE, Row, RowSums, Shape, TableId};
 
 use super::block::{self, HEAD_BYTES, Kind};
-use super::{Error, Header};
-use crate::format::{Format, SNAPSHOT};
+use super::files::classify_state;
+use super::{Error, FileList, Header};
+use crate::format::{FILE_SNAPSHOT, Format, SNAPSHOT};
+use crate::state::{View, open_frozen};
 
 /// Reads a snapshot sequentially and verifies it.
 pub struct Reader {
@@ -16,6 +18,7 @@ pub struct Reader {
     path: PathBuf,
     at: u64,
     header: Header,
+    files: Option<FileList>,
 }
 
 impl Reader {
@@ -27,7 +30,10 @@ impl Reader {
         let file = disk.open(path).map_err(Error::disk(path))?;
         let mut prefix = [0; Format::PREFIX_BYTES];
         let read = file.read_at(&mut prefix, 0).map_err(Error::disk(path))?;
-        SNAPSHOT.check(&prefix[..read], path)?;
+        let has_files = prefix[..read] != SNAPSHOT.prefix();
+        if has_files {
+            FILE_SNAPSHOT.check(&prefix[..read], path)?;
+        }
         let mut at = Format::PREFIX_BYTES as u64;
         let begin = at;
         let (kind, body) = next(&*file, path, &mut at)?;
@@ -35,7 +41,9 @@ impl Reader {
             return Err(Error::damaged(path, begin, "it does not begin with a header"));
         }
         let header = Header::from_bytes(&body).map_err(|error| Error::damaged(path, begin, error.to_string()))?;
+        let files = has_files.then(|| read_files(&*file, path, at)).transpose()?;
         Ok(Reader {
+            files,
             file,
             path: path.to_owned(),
             at,
@@ -49,6 +57,35 @@ impl Reader {
         &self.header
     }
 
+    /// Returns the list of a file snapshot.
+    #[must_use]
+    pub fn files(&self) -> Option<&FileList> {
+        self.files.as_ref()
+    }
+
+    fn rows_of_files<E: From<Error>>(
+        &self,
+        files: &FileList,
+        mut visit: impl FnMut(TableId, Bytes, Row) -> Result<(), E>,
+    ) -> Result<RowSums, E> {
+        files.verify(&self.path, |_| true)?;
+        let view = open_frozen(&files.directory(&self.path)).map_err(classify_state(&self.path))?;
+        let (mut sums, mut visited) = (RowSums::default(), Ok(()));
+        let read = view.rows(&mut |table, key, row| {
+            if table != NODE_TABLE {
+                sums.add(table, key, row);
+                visited = visit(table, Bytes::copy_from_slice(key), row.clone());
+            }
+            visited.is_ok()
+        });
+        read.map_err(classify_state(&self.path))?;
+        visited?;
+        if sums.digested != self.header.digest.rows {
+            return Err(Error::damaged(&self.path, 0, "its rows do not match its digest").into());
+        }
+        Ok(sums)
+    }
+
     /// Calls `visit` for every row, and then verifies the rows' checksums.
     ///
     /// # Errors
@@ -57,6 +94,9 @@ impl Reader {
         mut self,
         mut visit: impl FnMut(TableId, Bytes, Row) -> Result<(), E>,
     ) -> Result<RowSums, E> {
+        if let Some(files) = &self.files {
+            return self.rows_of_files(files, visit);
+        }
         let mut sums = RowSums::default();
         loop {
             let begin = self.at;
@@ -78,6 +118,7 @@ impl Reader {
                     self.check_end(begin, sums, end)?;
                     return Ok(end);
                 }
+                Kind::Files => return Err(Error::damaged(&self.path, begin, "it has both rows and files").into()),
                 Kind::Header => return Err(Error::damaged(&self.path, begin, "it has a second header").into()),
             }
         }
@@ -97,6 +138,16 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+fn read_files(file: &dyn File, path: &Path, begin: u64) -> Result<FileList, Error> {
+    let mut at = begin;
+    let (kind, body) = next(file, path, &mut at)?;
+    let is_last = kind == Kind::Files && file.len().map_err(Error::disk(path))? == at;
+    let files = FileList::from_bytes(&body)
+        .ok()
+        .filter(|files| is_last && files.is_valid());
+    files.ok_or_else(|| Error::damaged(path, begin, "it does not end with a valid list of files"))
 }
 
 fn read_row(body: &Bytes, reader: &mut codec::Reader<'_>) -> Result<(TableId, Bytes, Row), codec::Error> {

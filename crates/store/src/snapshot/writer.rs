@@ -16,12 +16,27 @@ use crate::state::View;
 /// # Errors
 /// See [`Error`]. Returns [`Error::Rows`] if the rows do not match the header's digest.
 pub fn write(disk: &dyn Disk, path: &Path, header: &Header, view: &dyn View) -> Result<RowSums, Error> {
+    write_within(disk, path, header, view, u64::MAX)
+}
+
+/// Like [`write()`], but writes at most `bytes_max` bytes.
+///
+/// # Errors
+/// Returns an I/O error of the kind `StorageFull` if the snapshot is larger.
+pub fn write_within(
+    disk: &dyn Disk,
+    path: &Path,
+    header: &Header,
+    view: &dyn View,
+    bytes_max: u64,
+) -> Result<RowSums, Error> {
     let file = disk.create_new(path).map_err(Error::disk(path))?;
     let mut out = Out {
         file: &*file,
         path,
         at: 0,
         synced: 0,
+        bytes_max,
         bytes: SNAPSHOT.prefix().to_vec(),
     };
     block::put(Kind::Header, &header.to_bytes(), &mut out.bytes);
@@ -59,7 +74,7 @@ pub fn write(disk: &dyn Disk, path: &Path, header: &Header, view: &dyn View) -> 
     Ok(sums)
 }
 
-fn put_row(table: TableId, key: &[u8], row: &Row, out: &mut Vec<u8>) {
+pub(super) fn put_row(table: TableId, key: &[u8], row: &Row, out: &mut Vec<u8>) {
     put_varint(u64::from(table.0), out);
     put_varint(u64::from(row.shape.0), out);
     put_bytes(key, out);
@@ -71,6 +86,7 @@ struct Out<'a> {
     path: &'a Path,
     at: u64,
     synced: u64,
+    bytes_max: u64,
     bytes: Vec<u8>,
 }
 
@@ -84,6 +100,16 @@ impl Out<'_> {
     }
 
     fn flush(&mut self) -> Result<(), Error> {
+        if self.at + self.bytes.len() as u64 > self.bytes_max {
+            let reason = format!(
+                "it needs more than the {} bytes of disk space that are not reserved",
+                self.bytes_max
+            );
+            return Err(Error::disk(self.path)(std::io::Error::new(
+                std::io::ErrorKind::StorageFull,
+                reason,
+            )));
+        }
         self.file
             .write_all_at(&self.bytes, self.at)
             .map_err(Error::disk(self.path))?;

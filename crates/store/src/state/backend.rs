@@ -3,7 +3,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::{Row, StateRead, TableId};
 
-use super::Error;
+use super::files::{Origin, StateFile};
+use super::{Error, Footprint, Size, Usage};
 
 /// The visitor of [`Backend::walk`]. It receives the number of deleted rows that were skipped and the next row, and
 /// returns whether to continue.
@@ -19,6 +20,17 @@ pub trait Backend: Send + Sync {
     /// # Errors
     /// See [`Error`].
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error>;
+
+    /// Returns the footprint of the row under `key`, which is zero if there is none.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn footprint(&self, table: TableId, key: &[u8]) -> Result<Footprint, Error> {
+        Ok(self
+            .get(table, key)?
+            .map(|row| Footprint::of(table, key, &row))
+            .unwrap_or_default())
+    }
 
     /// Visits a table's rows in key order, or in descending order if `reverse` is set, until `visit` returns false.
     /// `start` is inclusive and `end` is exclusive. Without `end`, the range extends to the end of the table.
@@ -65,6 +77,22 @@ pub trait Backend: Send + Sync {
     /// See [`Error`]. After an error, it is unknown whether the batch was written until the backend is reopened.
     fn write(&self, batch: Vec<Write>) -> Result<(), Error>;
 
+    /// Like [`Backend::write`], for a sorted batch that is known to change the live size by `growth`.
+    ///
+    /// # Errors
+    /// See [`Backend::write`].
+    fn write_counted(&self, batch: Vec<Write>, _growth: Size) -> Result<(), Error> {
+        self.write(batch)
+    }
+
+    /// Returns the disk usage without reading the disk, if the backend tracks it. Its views then have [files](View::files).
+    ///
+    /// # Errors
+    /// An earlier write or a compaction has failed.
+    fn usage(&self) -> Result<Option<Usage>, Error> {
+        Ok(None)
+    }
+
     /// Returns a cheap estimate of the number of rows.
     fn approximate_rows(&self) -> u64;
 
@@ -81,8 +109,37 @@ pub trait Backend: Send + Sync {
     /// Returns [`Error::Damaged`] with the name of a file that has changed.
     fn check_files(&self) -> Result<(), Error>;
 
-    /// Lets throttled compactions and scans run at full speed from now on, because closing the backend waits for them.
+    /// Cancels compactions or lets them run at full speed, because closing the backend waits for them.
     fn prepare_to_close(&self) {}
+
+    /// Returns whether the store has yet to be converted to the format of level 4.
+    fn can_convert(&self) -> bool {
+        false
+    }
+
+    /// Converts the store to the format of level 4. Reads may continue, but no write may be in progress.
+    ///
+    /// # Errors
+    /// See [`Backend::write`].
+    fn convert(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Deletes the files from before the conversion. Call this after the converted rows have been verified.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn discard_unconverted(&self) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+/// Returns the change of the live size that writing `batch` causes.
+pub(super) fn growth(backend: &dyn Backend, batch: &[Write]) -> Result<Size, Error> {
+    batch.iter().try_fold(Size::default(), |sum, (table, key, row)| {
+        let added = row.as_ref().map(|row| Size::of(*table, key, row)).unwrap_or_default();
+        Ok(sum + added - backend.footprint(*table, key)?.size)
+    })
 }
 
 /// A consistent snapshot of the rows.
@@ -92,4 +149,9 @@ pub trait View: StateRead + Send + Sync {
     /// # Errors
     /// See [`Error`].
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error>;
+
+    /// Returns the immutable files that hold exactly these rows, if there are such files. They exist for as long as the view.
+    fn files(&self) -> Option<Vec<(StateFile, Origin)>> {
+        None
+    }
 }

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use machine::{Row, RowHash, TableId};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::Size;
 use super::arena::Arena;
 use super::backend::Write;
 use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
@@ -12,6 +13,14 @@ use crate::limits::{STATE_MERGE_RATIO, STATE_ROW_OVERHEAD_BYTES};
 
 /// A row with its hash, which is needed when the row is replaced.
 pub(super) type Hashed = (Row, RowHash);
+
+/// The hash and the size of a replaced row.
+pub(super) type Replaced = (RowHash, Size);
+
+pub(super) fn replaced(full_key: &[u8], (row, hash): &Hashed) -> Replaced {
+    let (table, key) = parts(full_key);
+    (*hash, Size::of(table, key, row))
+}
 
 /// Full keys and rows, in the order in which each key was first written. `None` is a deleted row.
 type Entries = Vec<(StoredKey, Option<Hashed>)>;
@@ -71,13 +80,13 @@ impl Layer {
         (self.rows.len() - 1) as u32
     }
 
-    /// Replaces the row at its key's position, and returns the hash of the previous row.
-    pub(super) fn replace(&mut self, position: u32, full_key: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
+    /// Replaces the row at its key's position, and describes the previous row.
+    pub(super) fn replace(&mut self, position: u32, full_key: &HashedKey, row: Option<Hashed>) -> Option<Replaced> {
         let (_, slot) = self.rows.get_mut(position as usize)?;
         self.bytes += cost(full_key, row.as_ref());
         self.bytes -= cost(full_key, slot.as_ref());
         let before = std::mem::replace(slot, packed(&mut self.packed, row, self.bytes));
-        before.map(|(_, hash)| hash)
+        before.map(|before| replaced(full_key, &before))
     }
 
     /// Removes all rows, but retains the allocations for reuse.

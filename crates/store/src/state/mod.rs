@@ -8,7 +8,11 @@
 mod arena;
 mod backend;
 mod cache;
+mod damage;
+mod deferred;
+mod disk;
 mod error;
+pub mod files;
 mod fjall;
 mod gaps;
 mod key;
@@ -16,6 +20,11 @@ mod layer;
 mod memory;
 mod rows;
 mod scan;
+mod size;
+mod stored;
+mod throttle;
+mod tree;
+mod writeback;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,13 +32,19 @@ use std::sync::Arc;
 use machine::{Row, RowHash, StateError, StateRead, TableId};
 use parking_lot::Mutex;
 
-pub use self::fjall::{FjallBackend, FjallOptions};
+use self::fjall::FjallBackend;
 pub use backend::{Backend, View, Walk, Write};
+pub(crate) use damage::is_damage;
+pub use deferred::Correction;
+pub use disk::{DiskBackend, DiskOptions};
 pub use error::Error;
 pub use memory::MemoryBackend;
+pub use size::{Footprint, Size, Usage, write_budget};
+pub(crate) use tree::{Version, check_cancellation, open_frozen};
 
 use crate::limits::{STATE_CACHE_BYTES, STATE_SPARE_BYTES_MAX};
 use cache::Cache;
+use deferred::{CheckpointReads, DeferredReads};
 use gaps::{Gaps, KeyRange};
 use key::HashedKey;
 use layer::{Hashed, Layer};
@@ -64,6 +79,11 @@ pub struct State {
     cache: Cache,
     /// The key ranges in which scans have found only deleted rows.
     gaps: Mutex<Gaps>,
+    deferred: DeferredReads,
+    /// The deferred reads up to the start of the last checkpoint.
+    checkpointed: Correction,
+    /// The change of the live size since then, without the deferred reads.
+    growth: Size,
     spare: Spare,
 }
 
@@ -73,6 +93,8 @@ type Spare = Arc<Mutex<Option<Layer>>>;
 /// A frozen set of rows that is to be written to the backend. It does not borrow the state.
 #[must_use = "no other checkpoint can begin until this one is written and finished"]
 pub struct Checkpoint {
+    reads: CheckpointReads,
+    growth: Size,
     backend: Arc<dyn Backend>,
     rows: Arc<Layer>,
 }
@@ -115,6 +137,9 @@ impl State {
     #[must_use]
     pub fn open(backend: Arc<dyn Backend>, options: StateOptions) -> State {
         State {
+            deferred: DeferredReads::new(backend.clone()),
+            checkpointed: Correction::default(),
+            growth: Size::default(),
             backend,
             rows: Rows::default(),
             rows_bytes_max: options.cache_bytes / 3 * 2,
@@ -128,12 +153,12 @@ impl State {
     /// Writes a row.
     pub fn put(&mut self, table: TableId, key: &[u8], row: Row) {
         let hash = RowHash::of(table, key, &row);
-        self.set(table, key, Some((row, hash)));
+        self.set_deferring(table, key, Some((row, hash)), false);
     }
 
     /// Removes a row.
     pub fn delete(&mut self, table: TableId, key: &[u8]) {
-        self.set(table, key, None);
+        self.set_deferring(table, key, None, false);
     }
 
     /// Writes a row with its precomputed hash, or deletes the row. Returns the hash of the previous row.
@@ -146,31 +171,53 @@ impl State {
         key: &[u8],
         row: Option<(Row, RowHash)>,
     ) -> Result<Option<RowHash>, StateError> {
-        if row.is_some() {
-            self.gaps.get_mut().split(table, key);
-        }
-        let full_key = HashedKey::new(table, key);
-        let (cache, backend) = (&mut self.cache, &self.backend);
-        self.rows.replace(&full_key, row, || {
-            let before = match cache.take(&full_key) {
-                Some(before) => before,
-                None => backend.get(table, key)?,
-            };
-            Ok(before.map(|before| RowHash::of(table, key, &before)))
-        })
+        self.set(table, key, row, |backend, _| Ok(backend.get(table, key)?))
     }
 
-    fn set(&mut self, table: TableId, key: &[u8], row: Option<Hashed>) {
-        if row.is_some() {
-            self.gaps.get_mut().split(table, key);
-        }
-        let full_key = HashedKey::new(table, key);
-        let cache = &mut self.cache;
-        let Ok(_before) = self.rows.replace(&full_key, row, || {
-            // Invalidate the cached value. It would otherwise be returned after the new row is evicted from memory.
-            cache.take(&full_key);
+    /// Like [`State::replace`], but returns `None` instead of reading the previous row from the backend. Its hash is then part of
+    /// the [correction](State::correction).
+    pub fn replace_deferring(&mut self, table: TableId, key: &[u8], row: Option<(Row, RowHash)>) -> Option<RowHash> {
+        self.set_deferring(table, key, row, true)
+    }
+
+    /// Returns the sum of the hashes that [`State::replace_deferring`] has not returned so far.
+    pub fn correction(&mut self) -> Correction {
+        self.deferred.seal()
+    }
+
+    fn set_deferring(&mut self, table: TableId, key: &[u8], row: Option<Hashed>, is_digested: bool) -> Option<RowHash> {
+        let Ok(before) = self.set(table, key, row, |_, deferred| {
+            deferred.push(&key::FullKey::new(table, key), is_digested);
             Ok::<_, Infallible>(None)
         });
+        before
+    }
+
+    /// Writes or deletes a row. `below` provides the previous row if it is not in memory.
+    fn set<E>(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        row: Option<Hashed>,
+        below: impl FnOnce(&dyn Backend, &mut DeferredReads) -> Result<Option<Row>, E>,
+    ) -> Result<Option<RowHash>, E> {
+        let mut added = Size::default();
+        if let Some((row, _)) = &row {
+            self.gaps.get_mut().split(table, key);
+            added = Size::of(table, key, row);
+        }
+        let full_key = HashedKey::new(table, key);
+        let before = self.rows.replace(&full_key, row, || {
+            // A cached value would otherwise be returned after the new row is evicted from memory.
+            let before = self
+                .cache
+                .take(&full_key)
+                .map_or_else(|| below(&*self.backend, &mut self.deferred), Ok)?;
+            Ok(before.map(|before| (RowHash::of(table, key, &before), Size::of(table, key, &before))))
+        })?;
+        let (hash, removed) = before.unzip();
+        self.growth = self.growth + added - removed.unwrap_or_default();
+        Ok(hash)
     }
 
     /// Returns the backend.
@@ -213,6 +260,8 @@ impl State {
         let rows = self.rows.take(next);
         self.frozen = Some(rows.clone());
         Some(Checkpoint {
+            reads: self.deferred.for_checkpoint(&mut self.checkpointed),
+            growth: std::mem::take(&mut self.growth),
             backend: self.backend.clone(),
             rows,
         })
@@ -251,7 +300,25 @@ impl Checkpoint {
     /// # Errors
     /// See [`Error`]. After an error, no further checkpoint is possible and the node must stop.
     pub fn write(self) -> Result<Written, Error> {
-        self.backend.write(self.rows.writes())?;
+        self.write_with(Vec::new())
+    }
+
+    /// Like [`Checkpoint::write`], with additional rows whose keys are never written through the state.
+    ///
+    /// # Errors
+    /// See [`Checkpoint::write`].
+    pub fn write_with(self, additional: Vec<Write>) -> Result<Written, Error> {
+        // The write destroys the replaced rows, so they are read first.
+        let replaced = self.reads.until.resolve()?.size - self.reads.since.resolve()?.size;
+        let growth = self.growth - replaced + backend::growth(&*self.backend, &additional)?;
+        let mut batch = self.rows.writes();
+        for write in additional {
+            batch.insert(
+                batch.partition_point(|other| (other.0, &other.1) < (write.0, &write.1)),
+                write,
+            );
+        }
+        self.backend.write_counted(batch, growth)?;
         // No other checkpoint can be written until this one is finished, so the view shows exactly this one.
         let view = self.backend.view();
         Ok(Written { rows: self.rows, view })

@@ -3,10 +3,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use machine::RowHash;
 
 use super::key::HashedKey;
-use super::layer::{Hashed, Layer};
+use super::layer::{Hashed, Layer, Replaced, replaced};
 
 /// Number of index shards. Sharding limits the time that one resize takes.
 const SHARDS: usize = 64;
@@ -56,14 +55,14 @@ impl Rows {
         Some(layer(new, taken, location.layer.wrapping_sub(*oldest))?.row(location.at))
     }
 
-    /// Sets or deletes the row for a key, and returns the hash of the previous row. If the key is not in memory, calls
-    /// `below` to get that hash. If `below` fails, nothing is changed.
+    /// Sets or deletes the row for a key, and describes the previous row. If the key is not in memory, calls
+    /// `below` instead. If `below` fails, nothing is changed.
     pub(super) fn replace<E>(
         &mut self,
         key: &HashedKey,
         row: Option<Hashed>,
-        below: impl FnOnce() -> Result<Option<RowHash>, E>,
-    ) -> Result<Option<RowHash>, E> {
+        below: impl FnOnce() -> Result<Option<Replaced>, E>,
+    ) -> Result<Option<Replaced>, E> {
         let Rows {
             index,
             new,
@@ -90,7 +89,7 @@ impl Rows {
             return Ok(new.replace(location.at, key, row));
         }
         let before = layer(new, taken, location.layer.wrapping_sub(*oldest)).and_then(|layer| layer.row(location.at));
-        let before = before.map(|(_, hash)| *hash);
+        let before = before.map(|before| replaced(key, before));
         (location.layer, location.at) = (newest, new.push(key, row));
         Ok(before)
     }
@@ -179,6 +178,8 @@ fn shard_of(hash: u64) -> usize {
 mod tests {
     use machine::{Row, Shape, TableId};
 
+    use machine::RowHash;
+
     use super::*;
 
     fn put(rows: &mut Rows, key: u32, document: &'static [u8]) -> Option<RowHash> {
@@ -190,7 +191,7 @@ mod tests {
         let hash = RowHash::of(table, &key, &row);
         let nothing_below = || Ok::<_, ()>(None);
         let before = rows.replace(&HashedKey::new(table, &key), Some((row, hash)), nothing_below);
-        before.expect("the backend lookup does not fail")
+        before.expect("the backend lookup does not fail").map(|(hash, _)| hash)
     }
 
     fn document(rows: &Rows, key: u32) -> Option<&[u8]> {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
 
-use super::throttle::{BACKGROUND_SLOWDOWN, Throttle};
 use super::urgency::Urgency;
-use super::writeback::Writeback;
 use crate::limits::FJALL_SEPARATION_BYTES;
+use crate::state::throttle::{BACKGROUND_SLOWDOWN, Throttle};
+use crate::state::writeback::Writeback;
 
 /// The size that is counted for a row in a blob file, which a compaction may copy.
 const BLOB_BYTES_ASSUMED: usize = 16 << 10;

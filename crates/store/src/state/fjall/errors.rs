@@ -1,81 +1,36 @@
-//! Classifies fjall's failures. [`Error::Damaged`] makes the node discard and rebuild its state, so it is reserved for
-//! evidence that the stored bytes are wrong.
+//! Classifies fjall's failures.
 
-use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use fjall::LsmError;
-
 use super::recover::VERSION_FILE;
-use crate::state::Error;
+use crate::state::{Error, damage};
 
 /// The highest store version that this release of fjall can read.
 const FJALL_VERSION: u8 = 3;
 
-/// Calls into fjall and classifies its error or panic.
-///
-/// fjall returns operating system errors as values, and panics only while it decodes bytes in memory or finds a lock
-/// poisoned by such a panic. A panic therefore indicates corruption, regardless of its message. `call` must not run the
-/// caller's code, whose panics say nothing about the store.
+/// Calls into fjall and classifies its error or panic. `call` must not run the caller's code, whose panics say nothing about the store.
 pub(super) fn catch_panics<T>(directory: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<T, Error> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| classify(directory, &error)),
-        Err(panic) => {
-            let message = panic.downcast_ref::<String>().map(String::as_str);
-            let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-            Err(Error::Damaged {
-                directory: directory.to_owned(),
-                detail: format!("the storage engine panicked: {}", message.unwrap_or("no message")),
-            })
-        }
+        Err(panic) => Err(damage::of_panic(directory, &*panic)),
     }
 }
 
 fn classify(directory: &Path, error: &fjall::Error) -> Error {
     let is_damage = match error {
-        fjall::Error::Io(io) | fjall::Error::Storage(LsmError::Io(io)) => is_damage(io.kind()),
+        fjall::Error::Io(io) => damage::is_damage(io.kind()),
+        fjall::Error::Storage(error) => damage::is_tree_damage(error),
         fjall::Error::InvalidVersion(_) => !is_newer(directory),
         fjall::Error::JournalRecovery(_)
         | fjall::Error::Decompress(_)
         | fjall::Error::InvalidTrailer
         | fjall::Error::InvalidTag(_)
-        | fjall::Error::Unrecoverable
-        | fjall::Error::Storage(
-            LsmError::Decompress(_)
-            | LsmError::InvalidVersion(_)
-            | LsmError::Unrecoverable
-            | LsmError::ChecksumMismatch { .. }
-            | LsmError::InvalidTag(_)
-            | LsmError::InvalidTrailer
-            | LsmError::InvalidHeader(_)
-            | LsmError::Utf8(_),
-        ) => true,
+        | fjall::Error::Unrecoverable => true,
         // `Locked`, `Poisoned`, `KeyspaceDeleted`, and any variant that a later fjall adds.
         _ => false,
     };
-    let (directory, detail) = (directory.to_owned(), error.to_string());
-    if is_damage {
-        Error::Damaged { directory, detail }
-    } else {
-        Error::Store { directory, detail }
-    }
-}
-
-/// Returns whether a file is missing, truncated or of the wrong type. Other I/O errors, such as a failing disk or a lack of
-/// file descriptors, memory or space, say nothing about the stored bytes.
-fn is_damage(kind: ErrorKind) -> bool {
-    matches!(
-        kind,
-        ErrorKind::UnexpectedEof
-            | ErrorKind::InvalidData
-            // A seek to before the start of a truncated file.
-            | ErrorKind::InvalidInput
-            | ErrorKind::NotFound
-            | ErrorKind::AlreadyExists
-            | ErrorKind::IsADirectory
-            | ErrorKind::NotADirectory
-    )
+    damage::classified(directory, is_damage, error.to_string())
 }
 
 /// Returns whether a later fjall created the store. fjall returns the same error for a newer store as for a corrupt
@@ -88,6 +43,8 @@ pub(super) fn is_newer(directory: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use std::io;
+
+    use fjall::LsmError;
 
     use super::*;
 

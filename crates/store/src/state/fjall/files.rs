@@ -2,19 +2,12 @@
 //! reads, so corruption could go unnoticed until a restart unless the files are reread.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
+
+use std::io;
 use std::path::{Path, PathBuf};
 
-use xxhash_rust::xxh3::Xxh3Default;
-
-use crate::limits::STREAM_READ_BYTES;
 use crate::state::Error;
-
-/// The subdirectory of a keyspace that contains its blob files.
-pub(super) const LARGE_ROWS: &str = "blobs";
-/// The subdirectories of a keyspace that contain immutable files.
-pub(super) const DIRECTORIES: [&str; 2] = ["tables", LARGE_ROWS];
+use crate::state::files::{DIRECTORIES, hash};
 
 /// The size and hash of each file when it was last read.
 #[derive(Default)]
@@ -63,22 +56,6 @@ fn list(directory: &Path, is_ours: bool, files: &mut Vec<PathBuf>) -> io::Result
         }
     }
     Ok(())
-}
-
-fn hash(path: &Path) -> io::Result<(u64, u128)> {
-    let mut file = File::open(path)?;
-    let mut hasher = Xxh3Default::new();
-    let mut buffer = vec![0; STREAM_READ_BYTES];
-    let mut bytes = 0;
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok((bytes, hasher.digest128())),
-            read => {
-                hasher.update(&buffer[..read]);
-                bytes += read as u64;
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use lsm_tree::table::filter::standard_bloom::{Builder, StandardBloomFilterReader};
 use lsm_tree::{Table, TableId};
 
-use super::throttle::{CHECKPOINT_SLOWDOWN, Throttle};
 use crate::limits::FJALL_FILTERED_KEYS_MAX;
+use crate::state::throttle::{CHECKPOINT_SLOWDOWN, Throttle};
 
 /// This gives about 1% false positives.
 const BITS_PER_KEY: f32 = 10.0;
@@ -66,13 +66,13 @@ mod tests {
     use fjall::AbstractTree;
 
     use super::*;
-    use crate::state::{FjallBackend, FjallOptions};
+    use crate::state::{DiskOptions, FjallBackend};
 
     const KEYS: u64 = 1_600;
 
     /// Returns a store with one level-0 file. It has the format marker, and a value or a tombstone for each number in `1..KEYS`.
     fn store(directory: &std::path::Path) -> (FjallBackend, Table) {
-        let backend = FjallBackend::open(directory, FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory, DiskOptions::default()).unwrap();
         // Writing to the tree directly bypasses the worker, so the file is not moved to another level.
         let tree = &backend.rows.tree;
         for number in 1..KEYS {

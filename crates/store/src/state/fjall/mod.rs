@@ -1,6 +1,5 @@
-//! The fjall backend. All rows are in one keyspace. Each key is prefixed with its table id, which is big-endian so that
-//! a table is one range. Each document is prefixed with its little-endian shape. Large rows are stored in separate blob
-//! files, so that compaction only moves pointers to them.
+//! The fjall backend, for levels 1 to 3. All rows are in one keyspace. Large rows are stored in separate blob files, so that
+//! compaction only moves pointers to them.
 
 mod compaction;
 mod errors;
@@ -9,78 +8,53 @@ mod filters;
 mod pinned;
 mod recover;
 mod stall;
-mod throttle;
+
 mod urgency;
 mod watch;
-mod writeback;
 
 use std::fs::File;
 use std::io::ErrorKind;
-use std::ops::Bound;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use environment::TaskGroup;
 use environment::real::RealDisk;
 use fjall::config::PartitioningPolicy;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable};
-use machine::{Row, Shape, StateError, StateRead, TableId};
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable};
+use machine::{Row, StateError, StateRead, TableId};
 use parking_lot::Mutex;
 
 use super::backend::{Walk, Write};
 use super::key::{FullKey, TABLE_BYTES};
-use super::{Backend, Error, View};
+use super::stored::{FORMAT_KEY, bounds, stored_row, to_row};
+use super::throttle::{self, Throttle};
+use super::tree::Version;
+use super::writeback::Writeback;
+use super::{Backend, DiskOptions, Error, View};
 use crate::durable;
 use crate::format::STATE;
 use crate::limits::{
-    FJALL_BLOB_STALE_RATIO, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
-    FJALL_ROW_OVERHEAD_BYTES, FJALL_SEPARATION_BYTES,
+    FJALL_BLOB_STALE_RATIO, FJALL_FILES_MAX, FJALL_MEMTABLE_BYTES, FJALL_ROW_OVERHEAD_BYTES, FJALL_SEPARATION_BYTES,
 };
 use compaction::CompactionHook;
 use errors::catch_panics;
 use files::KnownFiles;
 use pinned::PinnedFiles;
-use throttle::Throttle;
+pub(super) use recover::LOCK_FILE;
 use urgency::Urgency;
-use watch::{Bounds, Watch};
-use writeback::Writeback;
+use watch::Watch;
 
 /// The name of the only keyspace.
 const KEYSPACE: &str = "rows";
-/// The key of the format marker. It is shorter than every row key, and sorts before all of them.
-const FORMAT_KEY: [u8; 1] = [0];
-const SHAPE_BYTES: usize = 2;
-
-/// The configuration of fjall.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FjallOptions {
-    /// The size of the block cache.
-    pub cache_bytes: u64,
-    /// The number of compaction threads.
-    pub threads: usize,
-    /// The maximum number of cached open files.
-    pub files: usize,
-}
-
-impl Default for FjallOptions {
-    fn default() -> Self {
-        FjallOptions {
-            cache_bytes: FJALL_CACHE_BYTES,
-            threads: 1,
-            files: FJALL_FILES_OPEN,
-        }
-    }
-}
-
 /// A backend that stores rows on disk in fjall.
 pub struct FjallBackend {
     directory: PathBuf,
     /// Declared before the database, so that obsolete files are deleted before the directory is unlocked.
     pinned: PinnedFiles,
     database: Database,
-    rows: Keyspace,
+    pub(super) rows: Keyspace,
     known: Mutex<KnownFiles>,
     /// The estimate as of the last write. Asking fjall would wait for a compaction.
     approximate_rows: AtomicU64,
@@ -100,7 +74,7 @@ impl FjallBackend {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn open(directory: &Path, options: FjallOptions) -> Result<FjallBackend, Error> {
+    pub fn open(directory: &Path, options: DiskOptions) -> Result<FjallBackend, Error> {
         let urgency = Arc::new(Urgency::default());
         let (database, rows) = catch_panics(directory, || {
             let database = recover_database(directory, options, &urgency)?;
@@ -127,6 +101,17 @@ impl FjallBackend {
             rows,
             known: Mutex::default(),
             urgency,
+        })
+    }
+
+    /// Writes the rows that are only in the journal to table files, and pins all files. Must not be called during a write.
+    pub(super) fn flush(&self) -> Result<Version, Error> {
+        catch_panics(&self.directory, || {
+            // This fails if a flush or a compaction has poisoned the database.
+            self.database.persist(PersistMode::Buffer)?;
+            self.rows.tree.flush_active_memtable(0)?;
+            self.sync_large_rows()?;
+            Ok(Version::pin(&self.rows.tree, None, 0)?)
         })
     }
 
@@ -164,7 +149,8 @@ impl FjallBackend {
     /// Syncs the directory of the blob files. fjall syncs each file but not its directory entry, and has no hook to do so before
     /// a flush or a compaction publishes it. If a file system loses such an entry, the store is reported as damaged.
     fn sync_large_rows(&self) -> fjall::Result<()> {
-        let synced = File::open(self.rows.path().join(files::LARGE_ROWS)).and_then(|folder| folder.sync_all());
+        let synced =
+            File::open(self.rows.path().join(lsm_tree::file::BLOBS_FOLDER)).and_then(|folder| folder.sync_all());
         match synced {
             // The store predates key-value separation.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -193,7 +179,7 @@ impl FjallBackend {
 }
 
 /// Opens the database. Everything that it returns is durable, even if the previous process ended with a failed fsync.
-fn recover_database(directory: &Path, options: FjallOptions, urgency: &Arc<Urgency>) -> fjall::Result<Database> {
+fn recover_database(directory: &Path, options: DiskOptions, urgency: &Arc<Urgency>) -> fjall::Result<Database> {
     let open = || {
         let hook = Arc::new(CompactionHook {
             database: directory.to_owned(),
@@ -202,7 +188,7 @@ fn recover_database(directory: &Path, options: FjallOptions, urgency: &Arc<Urgen
         Database::builder(directory)
             .with_compaction_filter_factories(Arc::new(move |_| Some(hook.clone())))
             .cache_size(options.cache_bytes)
-            .worker_threads(options.threads.max(1))
+            .worker_threads(1)
             .max_cached_files(Some(options.files.max(1)))
             // Each batch requests its own sync.
             .manual_journal_persist(true)
@@ -247,19 +233,6 @@ fn open_rows(database: &Database, directory: &Path) -> fjall::Result<Keyspace> {
     Ok(rows)
 }
 
-fn to_row(directory: &Path, value: &[u8]) -> Result<Row, Error> {
-    let Some((shape, document)) = value.split_first_chunk::<SHAPE_BYTES>() else {
-        return Err(Error::Damaged {
-            directory: directory.to_owned(),
-            detail: "a row is too short to have a shape".to_owned(),
-        });
-    };
-    Ok(Row {
-        shape: Shape(u16::from_le_bytes(*shape)),
-        document: Bytes::copy_from_slice(document),
-    })
-}
-
 /// Returns the next key and value of `range`.
 fn next_item(directory: &Path, range: &mut fjall::Iter, reverse: bool) -> Result<Option<fjall::KvPair>, Error> {
     let next = || watch::next(range, reverse).map(fjall::Guard::into_inner).transpose();
@@ -280,24 +253,6 @@ fn scan_range(
         }
     }
     Ok(())
-}
-
-/// Returns the stored key bounds for a range of one table.
-fn bounds(table: TableId, start: &[u8], end: Option<&[u8]>) -> Bounds {
-    let stored_key = |table, key| fjall::Slice::from(&*FullKey::new(table, key));
-    let to = match (end, table.0.checked_add(1)) {
-        (Some(end), _) => Bound::Excluded(stored_key(table, end)),
-        (None, Some(next)) => Bound::Excluded(stored_key(TableId(next), &[])),
-        (None, None) => Bound::Unbounded,
-    };
-    (Bound::Included(stored_key(table, start)), to)
-}
-
-/// Encodes a row in its stored form, replacing the contents of `stored`.
-fn stored_row(row: &Row, stored: &mut Vec<u8>) {
-    stored.clear();
-    stored.extend_from_slice(&row.shape.0.to_le_bytes());
-    stored.extend_from_slice(&row.document);
 }
 
 impl Backend for FjallBackend {
@@ -459,12 +414,15 @@ impl View for FjallView {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use machine::Shape;
+
     use super::*;
 
     #[tokio::test]
     async fn cancellation_ends_a_scan() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         let tasks = TaskGroup::new(environment::real::environment(), |_| ());
         let scan = || tasks.scope(async { backend.view().rows(&mut |_, _, _| true) });
         scan().await.unwrap();
@@ -475,16 +433,16 @@ mod tests {
     #[test]
     fn lost_blob_file_is_damage() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         backend
             .rows
             .insert("key", vec![7; FJALL_SEPARATION_BYTES as usize])
             .unwrap();
         backend.rows.rotate_memtable_and_wait().unwrap();
-        let mut blobs = std::fs::read_dir(backend.rows.path().join(files::LARGE_ROWS)).unwrap();
+        let mut blobs = std::fs::read_dir(backend.rows.path().join(lsm_tree::file::BLOBS_FOLDER)).unwrap();
         drop(backend);
         std::fs::remove_file(blobs.next().unwrap().unwrap().path()).unwrap();
-        let error = FjallBackend::open(directory.path(), FjallOptions::default()).err();
+        let error = FjallBackend::open(directory.path(), DiskOptions::default()).err();
         assert!(matches!(error, Some(Error::Damaged { .. })), "{error:?}");
     }
 
@@ -496,9 +454,9 @@ mod tests {
             counters.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
         };
         let directory = tempfile::tempdir().unwrap();
-        let options = FjallOptions {
+        let options = DiskOptions {
             cache_bytes: 1,
-            ..FjallOptions::default()
+            ..DiskOptions::default()
         };
         let backend = FjallBackend::open(directory.path(), options).unwrap();
         let row = Row {
@@ -519,7 +477,7 @@ mod tests {
     #[test]
     fn poisoned_store_rejects_ingestion() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         // The background flush fails while its directory is missing.
         let (tables, moved) = (backend.rows.path().join("tables"), directory.path().join("moved"));
         std::fs::rename(&tables, &moved).unwrap();

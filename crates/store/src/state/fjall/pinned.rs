@@ -93,7 +93,7 @@ mod tests {
 
     use super::*;
     use crate::limits::FJALL_SEPARATION_BYTES;
-    use crate::state::{Backend, FjallBackend, FjallOptions, Write};
+    use crate::state::{Backend, DiskOptions, FjallBackend, Write};
 
     const TABLE: TableId = TableId(1);
     const KEYS: u8 = 8;
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn read_does_not_wait_for_compaction() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         backend.write(batch(&[(0, Some(1))].into())).unwrap();
         backend.rows.rotate_memtable_and_wait().unwrap();
         backend.write(batch(&[(1, Some(2))].into())).unwrap();
@@ -139,9 +139,9 @@ mod tests {
             counters.split_whitespace().nth(5).unwrap().parse::<u64>().unwrap()
         };
         let directory = tempfile::tempdir().unwrap();
-        let options = FjallOptions {
+        let options = DiskOptions {
             cache_bytes: 1,
-            ..FjallOptions::default()
+            ..DiskOptions::default()
         };
         let backend = FjallBackend::open(directory.path(), options).unwrap();
         // Writing to the tree directly bypasses the worker, so the files stay in level 0.
@@ -191,7 +191,7 @@ mod tests {
         #[test]
         fn reads_return_the_last_write(actions in prop::collection::vec(action(), 1..30)) {
             let directory = tempfile::tempdir().unwrap();
-            let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+            let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
             let mut expected = BTreeMap::new();
             for action in actions {
                 match action {

@@ -15,7 +15,7 @@ use crate::durable::{self, CHUNK_BYTES};
 /// fjall's format marker. A directory without it is not a store yet.
 pub(super) const VERSION_FILE: &str = "version";
 /// The file that fjall locks while the store is open.
-const LOCK_FILE: &str = "lock";
+pub(in crate::state) const LOCK_FILE: &str = "lock";
 const JOURNAL_EXTENSION: &str = "jnl";
 
 /// Rewrites the journals and the format marker, and syncs all directories of the store.

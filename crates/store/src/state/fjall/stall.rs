@@ -49,13 +49,13 @@ mod tests {
     use machine::TableId;
 
     use super::*;
-    use crate::state::{Backend, Error, FjallBackend, FjallOptions};
+    use crate::state::{Backend, DiskOptions, Error, FjallBackend};
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the write would block a real thread")]
     fn write_compacts_if_the_worker_is_idle() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         let rows = backend.rows.clone();
         // Writing to the tree directly bypasses the worker, so no compaction is queued.
         for sequence in 0..STALL_RUNS as u64 {
@@ -73,7 +73,7 @@ mod tests {
     #[expect(clippy::disallowed_methods, reason = "the write blocks a real thread")]
     fn stalled_write_fails_with_the_worker() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         let rows = backend.rows.clone();
         let flush_lock = rows.tree.get_flush_lock();
         for _ in 0..STALL_MEMTABLES {

@@ -44,7 +44,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::state::{FjallBackend, FjallOptions, State, StateOptions};
+    use crate::state::{DiskOptions, FjallBackend, State, StateOptions};
 
     fn is_urgent(rows: &Keyspace) -> bool {
         let urgency = Urgency::default();
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn backlog_makes_compaction_urgent() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
         // Writing to the tree directly bypasses the worker, so nothing is flushed or compacted.
         let (rows, tree) = (&backend.rows, &backend.rows.tree);
         let _ = tree.insert("key", vec![7; 2 * FJALL_MEMTABLE_BYTES as usize], 1);
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn closing_the_state_ends_throttling() {
         let directory = tempfile::tempdir().unwrap();
-        let backend = Arc::new(FjallBackend::open(directory.path(), FjallOptions::default()).unwrap());
+        let backend = Arc::new(FjallBackend::open(directory.path(), DiskOptions::default()).unwrap());
         let state = State::open(backend.clone(), StateOptions::default());
         assert!(backend.urgency.throttles_scans() && backend.urgency.throttles_compactions());
         drop(state);

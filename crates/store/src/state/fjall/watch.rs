@@ -4,11 +4,10 @@
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use fjall::{Keyspace, Slice};
+use fjall::Keyspace;
 
 use crate::limits::{FJALL_STEP_REMOVED, FJALL_STEP_SLOW, FJALL_STEPS_WATCHED};
-
-pub(super) type Bounds = (Bound<Slice>, Bound<Slice>);
+use crate::state::stored::Bounds;
 
 /// Times the first steps of a scan.
 pub(super) struct Watch<'a> {

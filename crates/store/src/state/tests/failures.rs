@@ -25,7 +25,7 @@ fn open_rewrites_existing_files() {
     assert_eq!(backend.get(TableId(1), b"a").unwrap(), Some(row(1, "one")));
 
     marker.set_modified(UNIX_EPOCH).unwrap();
-    let second = FjallBackend::open(directory.path(), FjallOptions::default());
+    let second = FjallBackend::open(directory.path(), DiskOptions::default());
     assert!(matches!(second, Err(Error::Store { .. })));
     assert_eq!(
         marker.metadata().unwrap().modified().unwrap(),
@@ -39,7 +39,7 @@ fn missing_journal_is_damage() {
     let directory = tempfile::tempdir().unwrap();
     fjall(directory.path()).write(one_row()).unwrap();
     fs::remove_file(directory.path().join("0.jnl")).unwrap();
-    let opened = FjallBackend::open(directory.path(), FjallOptions::default());
+    let opened = FjallBackend::open(directory.path(), DiskOptions::default());
     assert!(matches!(opened, Err(Error::Damaged { .. })));
 }
 

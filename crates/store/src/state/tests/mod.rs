@@ -14,6 +14,7 @@ use crate::format;
 mod failures;
 mod model;
 mod tombstones;
+mod tree;
 
 fn row(shape: u16, document: impl Into<Bytes>) -> Row {
     Row {
@@ -27,7 +28,7 @@ fn key(text: &'static str) -> Bytes {
 }
 
 fn fjall(directory: &Path) -> FjallBackend {
-    FjallBackend::open(directory, FjallOptions::default()).unwrap()
+    FjallBackend::open(directory, DiskOptions::default()).unwrap()
 }
 
 type Rows = Vec<(Bytes, Row)>;
@@ -283,7 +284,7 @@ fn fjall_rejects_newer_or_missing_format() {
         ..format::STATE
     };
     put(&[0], &newer.prefix());
-    let error = FjallBackend::open(directory.path(), FjallOptions::default())
+    let error = FjallBackend::open(directory.path(), DiskOptions::default())
         .err()
         .unwrap();
     assert!(
@@ -291,7 +292,7 @@ fn fjall_rejects_newer_or_missing_format() {
         "{error}"
     );
     put(b"\0\0\0\x01key", b"");
-    let error = FjallBackend::open(directory.path(), FjallOptions::default())
+    let error = FjallBackend::open(directory.path(), DiskOptions::default())
         .err()
         .unwrap();
     assert!(

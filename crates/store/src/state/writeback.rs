@@ -1,7 +1,7 @@
 //! Incremental syncs of the files that checkpoints and compactions write.
 //!
-//! fjall syncs a file only when it is complete. The disk then writes up to 64 MiB at once, and the log's syncs wait for that write.
-//! fjall does not expose the files that it is writing, so this module finds them by name: files are numbered consecutively.
+//! lsm-tree syncs a file only when it is complete. The disk then writes up to 64 MiB at once, and the log's syncs wait for that write.
+//! It does not expose the files that it is writing, so this module finds them by name: files are numbered consecutively.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,8 +14,8 @@ use crate::limits::BACKGROUND_SYNC_BYTES;
 
 /// The subdirectory of a database that has one directory per keyspace.
 const KEYSPACES: &str = "keyspaces";
-/// The number of files per directory that are watched. A checkpoint, a flush and a compaction can write at the same time.
-const NEWEST_FILES: usize = 4;
+/// The number of files per directory that are watched. A checkpoint and several compactions can write at the same time.
+const NEWEST_FILES: usize = 8;
 /// The size of the rows that are written between two checks of the files' sizes.
 const CHECK_BYTES: u64 = BACKGROUND_SYNC_BYTES / 4;
 
@@ -36,7 +36,13 @@ struct Directory {
 impl Writeback {
     pub(super) fn new(database: &Path) -> Writeback {
         let keyspaces = fs::read_dir(database.join(KEYSPACES)).into_iter().flatten().flatten();
-        let paths = keyspaces.flat_map(|keyspace| DIRECTORIES.map(|name| keyspace.path().join(name)));
+        Writeback::of_trees(keyspaces.map(|keyspace| keyspace.path()))
+    }
+
+    pub(super) fn of_trees(trees: impl IntoIterator<Item = PathBuf>) -> Writeback {
+        let paths = trees
+            .into_iter()
+            .flat_map(|tree| DIRECTORIES.map(|name| tree.join(name)));
         let directories = paths.map(|path| Directory {
             path,
             modified: None,
@@ -105,13 +111,13 @@ fn size_of_file(path: &Path) -> u64 {
 mod tests {
     use super::*;
     use crate::limits::FJALL_SEPARATION_BYTES;
-    use crate::state::{FjallBackend, FjallOptions};
+    use crate::state::{DiskOptions, FjallBackend};
 
     #[test]
     fn growing_table_and_blob_files_are_synced() {
         for row_bytes in [512, 4 * FJALL_SEPARATION_BYTES as usize] {
             let directory = tempfile::tempdir().unwrap();
-            let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+            let backend = FjallBackend::open(directory.path(), DiskOptions::default()).unwrap();
             let mut files = backend.rows.start_ingestion().unwrap();
             let (mut writeback, mut syncs) = (Writeback::new(directory.path()), 0);
             for key in 1..=5 * BACKGROUND_SYNC_BYTES / row_bytes as u64 {

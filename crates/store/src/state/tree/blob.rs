@@ -1,0 +1,66 @@
+//! Blob files, which hold large values. The library resolves a pointer only in a version of its own history, so this module reads
+//! the format of its `vlog` module.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+use bytes::Bytes;
+use lsm_tree::{BlobFile, InternalValue};
+use machine::log::codec::Reader;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::Version;
+use crate::state::damage::corrupt;
+
+/// The stale fraction of a blob file from which a compaction relocates its live values.
+pub(super) const STALE_RATIO: f32 = 0.3;
+/// The size of a value's header: magic (4), hash of the key and the value (16), sequence number (8) and three lengths (10).
+const HEADER_BYTES: usize = 38;
+
+pub(super) struct Blobs {
+    pub file: BlobFile,
+    pub stat: fs::Metadata,
+    /// The size of the values whose pointers compactions have dropped.
+    pub stale_bytes: u64,
+    pub referenced_bytes: u64,
+    /// The last level that points into the file.
+    pub level: usize,
+}
+
+impl Blobs {
+    fn stale_ratio(&self) -> f32 {
+        self.stale_bytes as f32 / self.stale_bytes.saturating_add(self.referenced_bytes).max(1) as f32
+    }
+
+    /// Returns the size of the file after the next compaction of its level, if that compaction replaces it.
+    pub fn relocated_bytes(&self) -> Option<u64> {
+        let stale = self.stale_ratio();
+        (stale >= STALE_RATIO).then_some((self.stat.len() as f32 * (1.0 - stale)) as u64)
+    }
+}
+
+/// Reads and verifies the value that `pointer` refers to.
+pub(super) fn read(version: &Version, pointer: &InternalValue) -> std::io::Result<Bytes> {
+    let (mut fields, key) = (Reader::new(&pointer.value), &*pointer.key.user_key);
+    let mut next = || {
+        fields
+            .varint()
+            .map_err(|_| corrupt("a pointer to a large row is invalid"))
+    };
+    let (offset, id, size) = (next()?, next()?, next()?);
+    let blobs = version.blobs.get(&id).filter(|blobs| size <= blobs.stat.len());
+    let path = blobs
+        .ok_or_else(|| corrupt(format!("the blob file {id} is missing or truncated")))?
+        .file
+        .path();
+    let mut stored = vec![0; HEADER_BYTES + key.len() + size as usize];
+    version
+        .descriptors
+        .blobs(id, path)?
+        .read_exact_at(&mut stored, offset)?;
+    let (header, body) = stored.split_at(HEADER_BYTES);
+    if header[4..20] != xxh3_128(body).to_le_bytes() || !body.starts_with(key) {
+        return Err(corrupt(format!("{} is corrupt at byte {offset}", path.display())));
+    }
+    Ok(Bytes::from(stored).slice(HEADER_BYTES + key.len()..))
+}

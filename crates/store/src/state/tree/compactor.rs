@@ -1,0 +1,251 @@
+//! The threads that run compactions, one for each stage, so that a long merge does not delay short ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::{fs, io};
+
+use lsm_tree::compaction::{MoveDown, PullDown};
+use lsm_tree::{AbstractTree, SeqNo};
+use tracing::{info, warn};
+
+use super::policy::{self, BASE, Load, Reclaim, STAGES, Step};
+use super::{Shared, batch, hook};
+use crate::state::damage::of_io;
+use crate::state::files::DIRECTORIES;
+use crate::state::{Error, Size, View, write_budget};
+
+const TABLE_BYTES: u64 = 64 << 20;
+/// The size up to which all levels are merged at once, which blocks the other stages.
+const MERGE_ALL_BYTES_MAX: u64 = 256 << 20;
+/// The number of ticks without a write after which the store is quiet.
+const QUIET_TICKS: u32 = 10;
+/// The longest pause after a cancelled compaction, in ticks.
+const PAUSE_TICKS_MAX: u32 = 600;
+/// The number of compactions without a write after which a stage pauses, in case a wrong estimate makes it repeat one.
+const ROUNDS_MAX: u32 = 16;
+
+struct Compactor {
+    shared: Arc<Shared>,
+    stage: usize,
+    /// The number of writes that this thread has seen, and the ticks and compactions since the last one.
+    writes: u64,
+    ticks: u32,
+    rounds: u32,
+    /// The length of the last pause, and its remainder, in ticks.
+    backoff: u32,
+    pause: u32,
+}
+
+#[expect(clippy::disallowed_methods, reason = "the simulator has another backend")]
+pub(super) fn spawn(shared: Arc<Shared>, stage: usize) -> io::Result<JoinHandle<()>> {
+    let mut compactor = Compactor {
+        shared,
+        stage,
+        writes: 0,
+        ticks: 0,
+        rounds: 0,
+        backoff: 0,
+        pause: 0,
+    };
+    std::thread::Builder::new()
+        .name(format!("compaction {stage}"))
+        .spawn(move || {
+            if let Err(error) = compactor.run() {
+                compactor.shared.fail(&error);
+            }
+        })
+}
+
+impl Compactor {
+    fn run(&mut self) -> Result<(), Error> {
+        let shared = self.shared.clone();
+        while !shared.control.is_closing() {
+            shared.release_retired();
+            let writes = shared.writes.load(Ordering::Relaxed);
+            if std::mem::replace(&mut self.writes, writes) != writes {
+                (self.ticks, self.rounds) = (0, 0);
+            }
+            let stage = shared.stages[self.stage].lock();
+            if self.stage == STAGES - 1 {
+                self.remove_orphans()?;
+                self.count_rows()?;
+            }
+            let has_worked = self.pause == 0 && self.rounds < ROUNDS_MAX && self.work()?;
+            drop(stage);
+            if has_worked {
+                self.rounds += 1;
+            } else if !shared.wait() {
+                (self.ticks, self.pause) = (self.ticks.saturating_add(1), self.pause.saturating_sub(1));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the compaction that is due, and returns whether one was completed.
+    fn work(&mut self) -> Result<bool, Error> {
+        if self.stage == STAGES - 1 && self.reclaim()? {
+            return Ok(true);
+        }
+        let version = self.shared.version();
+        let (step, is_urgent) = (
+            policy::next_step(&version, self.stage),
+            self.stage == 0 || policy::is_behind(&version),
+        );
+        drop(version);
+        step.map_or(Ok(false), |step| self.perform(step, is_urgent))
+    }
+
+    fn budget(&self, is_urgent: bool) -> u64 {
+        write_budget(
+            self.shared.control.free_bytes(),
+            self.shared.options.reserve_bytes,
+            is_urgent,
+        )
+    }
+
+    /// Performs a step if its output fits on the disk. The caller must hold the locks of the stages that it reads.
+    fn perform(&mut self, step: Step, is_urgent: bool) -> Result<bool, Error> {
+        let Shared { tree, control, .. } = &*self.shared;
+        if self.pause > 0
+            || control.is_closing()
+            || policy::output_bytes(&self.shared.version(), step) > self.budget(is_urgent)
+        {
+            return Ok(false);
+        }
+        let is_complete = self.shared.change(|| {
+            // Readers have pinned their files, so the output needs only the newest entry of each key.
+            let result = match step {
+                Step::Merge(from, to) => tree.compact(Arc::new(PullDown(from as u8, to as u8)), SeqNo::MAX),
+                Step::Move(from) => tree.compact(Arc::new(MoveDown(from as u8, from as u8 + 1)), SeqNo::MAX),
+                Step::MergeAll => tree.major_compact(TABLE_BYTES, SeqNo::MAX),
+            };
+            result.map(|()| true).or_else(|error| {
+                if hook::is_cancellation(&error) {
+                    Ok(false)
+                } else {
+                    Err(error)
+                }
+            })
+        })?;
+        self.shared.release_retired();
+        self.backoff = if is_complete {
+            0
+        } else {
+            (self.backoff * 2).clamp(QUIET_TICKS, PAUSE_TICKS_MAX)
+        };
+        self.pause = self.backoff;
+        if !is_complete && !control.is_closing() {
+            warn!("cancelled a compaction, because the disk is almost full; it will be retried");
+            control.has_orphans.store(true, Ordering::Relaxed);
+        }
+        Ok(is_complete)
+    }
+
+    /// Merges all levels into the base, if that frees enough space.
+    fn reclaim(&mut self) -> Result<bool, Error> {
+        let (shared, version) = (self.shared.clone(), self.shared.version());
+        let (compacted, before) = (policy::compacted_bytes(&version), version.stored_bytes());
+        let load = match self.budget(false) {
+            free if free <= compacted.saturating_add(compacted / 4) => Load::LowOnSpace,
+            _ if self.ticks >= QUIET_TICKS => Load::Quiet,
+            _ => Load::Busy,
+        };
+        let Some(reclaim) = policy::reclaim(&version, load) else {
+            return Ok(false);
+        };
+        let rewrites_blobs = reclaim == Reclaim::Everything;
+        let output = if rewrites_blobs {
+            compacted
+        } else {
+            policy::output_bytes(&version, Step::MergeAll)
+        };
+        drop(version);
+        if output > self.budget(true) {
+            return Ok(false);
+        }
+        shared.control.rewrites_blobs.store(rewrites_blobs, Ordering::Relaxed);
+        let is_complete = if output <= MERGE_ALL_BYTES_MAX || self.budget(false) / 2 < before {
+            let _earlier: Vec<_> = shared.stages[..self.stage].iter().map(|stage| stage.lock()).collect();
+            self.perform(Step::MergeAll, true)
+        } else {
+            self.merge_by_stages()
+        };
+        shared.control.rewrites_blobs.store(false, Ordering::Relaxed);
+        if load != Load::Busy && matches!(is_complete, Ok(true)) {
+            info!(
+                before,
+                after = shared.version().stored_bytes(),
+                "compacted the state to free disk space"
+            );
+        }
+        is_complete
+    }
+
+    /// Merges all levels into the base, but blocks each earlier stage only while its own runs are merged.
+    fn merge_by_stages(&mut self) -> Result<bool, Error> {
+        let shared = self.shared.clone();
+        let has_runs = |level: usize| !shared.version().levels[level].is_empty();
+        for stage in 0..self.stage {
+            let (_stage, merged) = (shared.stages[stage].lock(), 2 * stage + 1);
+            if has_runs(merged - 1) && !self.perform(Step::Merge(merged - 1, merged), true)? {
+                return Ok(false);
+            }
+            if policy::can_move(&shared.version(), merged) {
+                self.perform(Step::Move(merged), true)?;
+            }
+        }
+        if !has_runs(BASE - 1) {
+            return self.perform(Step::Merge(BASE - 2, BASE), true);
+        }
+        Ok(
+            (!has_runs(BASE - 2) || self.perform(Step::Merge(BASE - 2, BASE - 1), true)?)
+                && self.perform(Step::Merge(BASE - 1, BASE), true)?,
+        )
+    }
+
+    /// Counts the rows from before the conversion, once.
+    fn count_rows(&self) -> Result<(), Error> {
+        let (version, control, mut size) = (self.shared.version(), &self.shared.control, Size::default());
+        if version.live().is_some() {
+            return Ok(());
+        }
+        version.rows(&mut |table, key, row| {
+            size = size + Size::of(table, key, row);
+            !control.is_closing()
+        })?;
+        if control.is_closing() {
+            return Ok(());
+        }
+        batch::write(&self.shared, &[], size - version.tally().size, true)
+    }
+
+    /// Deletes the output of cancelled compactions, which the library would leave until the next start.
+    fn remove_orphans(&self) -> Result<(), Error> {
+        let shared = &*self.shared;
+        if !shared.control.has_orphans.swap(false, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let _writers: Vec<_> = shared.stages[..self.stage]
+            .iter()
+            .chain([&shared.writing])
+            .map(|it| it.lock())
+            .collect();
+        // After a failed commit, the manifest on disk may list other files.
+        shared.check()?;
+        let mut versions = shared.retired.lock().clone();
+        versions.push(shared.version());
+        let files = versions.iter().flat_map(|version| version.file_list());
+        let needed: BTreeSet<_> = files.map(|(file, _)| shared.directory.join(file.name)).collect();
+        for folder in DIRECTORIES {
+            let entries =
+                fs::read_dir(shared.directory.join(folder)).map_err(|error| of_io(&shared.directory, &error))?;
+            for entry in entries.flatten().filter(|entry| !needed.contains(&entry.path())) {
+                // The next start deletes any file that remains.
+                fs::remove_file(entry.path()).ok();
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,157 @@
+//! Chooses tiered compactions.
+//!
+//! Each of three stages owns two levels. Runs collect in the even level, and are merged into the single run of the odd one, which then
+//! moves to the next stage. The last stage also merges into the base, where tombstones are dropped. Rows only ever move to the next
+//! non-empty level, so a newer entry always precedes an older one.
+//!
+//! Unlike the library's leveled strategy, this merges whole levels. The output's size is therefore known in advance, and no other table
+//! points into the inputs' blob files, which would prevent their relocation.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::Version;
+use crate::state::Size;
+
+pub(super) const STAGES: usize = 3;
+/// The last level.
+pub(super) const BASE: usize = 2 * STAGES;
+/// The number of runs at which a level accepts no more. The manifest stores that number in one byte.
+pub(super) const RUNS_MAX: usize = 32;
+/// The number of runs that are merged at once.
+const FAN_IN: usize = 4;
+/// The number of runs in one level from which compactions are urgent.
+const RUNS_URGENT: usize = 12;
+/// The size at which the run of the first and the second stage moves on.
+const MOVE_BYTES: [u64; STAGES - 1] = [16 << 20, 128 << 20];
+/// The approximate space that a table needs for a row, in addition to its live size.
+const ROW_OVERHEAD_BYTES: u64 = 10;
+/// The amount of garbage that never justifies a compaction.
+const GARBAGE_BYTES_MIN: u64 = 1 << 20;
+/// The same while there is enough disk space.
+const ROUTINE_GARBAGE_BYTES_MIN: u64 = 8 << 20;
+/// The number of tombstones that never justifies a compaction.
+const TOMBSTONES_MIN: u64 = 10_000;
+/// The age at which files are rewritten, which bounds how long they contain deleted values.
+const FILE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Merges the first level into the second. The levels between them must be empty.
+    Merge(usize, usize),
+    /// Moves the single run of a level to the next.
+    Move(usize),
+    /// Merges all levels into the base.
+    MergeAll,
+}
+
+/// The circumstances that determine how much garbage is tolerated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    Busy,
+    Quiet,
+    LowOnSpace,
+}
+
+/// The extent of a compaction that reclaims space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reclaim {
+    /// All tables, and the blob files that are known to be stale.
+    Tables,
+    Everything,
+}
+
+fn table_bytes(version: &Version, levels: RangeInclusive<usize>) -> u64 {
+    version.levels[levels]
+        .iter()
+        .flatten()
+        .flatten()
+        .map(|file| file.stat.len())
+        .sum()
+}
+
+pub(super) fn is_behind(version: &Version) -> bool {
+    version.levels.iter().any(|runs| runs.len() >= RUNS_URGENT)
+}
+
+/// Returns the next routine step of a stage.
+pub(super) fn next_step(version: &Version, stage: usize) -> Option<Step> {
+    let (inbox, merged) = (2 * stage, 2 * stage + 1);
+    let (runs, bytes) = (version.levels[inbox].len(), |level| table_bytes(version, level..=level));
+    match MOVE_BYTES.get(stage) {
+        Some(limit) if bytes(merged) >= *limit && can_move(version, merged) => return Some(Step::Move(merged)),
+        None if bytes(merged) > 0 && bytes(BASE) == 0 && can_move(version, merged) => return Some(Step::Move(merged)),
+        None if bytes(merged) > bytes(BASE) => return Some(Step::Merge(merged, BASE)),
+        Some(_) | None => {}
+    }
+    let is_worthwhile =
+        runs >= FAN_IN && bytes(inbox) * FAN_IN as u64 >= bytes(merged).saturating_sub(MOVE_BYTES[0] / 4);
+    // The library deletes a blob file only in the merge after the one that dropped its last pointer.
+    let frees_blobs = stage == 0 && version.blobs.values().any(|blobs| blobs.referenced_bytes == 0);
+    (is_worthwhile || runs >= 2 * FAN_IN || frees_blobs).then_some(Step::Merge(inbox, merged))
+}
+
+/// Returns whether a level can move. The library would join several overlapping runs into one.
+pub(super) fn can_move(version: &Version, level: usize) -> bool {
+    version.levels[level].len() == 1 && version.levels[level + 1].len() < RUNS_MAX
+}
+
+/// Returns the compaction that is due to reclaim space.
+pub(super) fn reclaim(version: &Version, load: Load) -> Option<Reclaim> {
+    let live = version.live()?;
+    let tolerated = match load {
+        Load::Busy => live.bytes.max(8 * ROUTINE_GARBAGE_BYTES_MIN),
+        Load::Quiet => (live.bytes / 2).max(ROUTINE_GARBAGE_BYTES_MIN),
+        Load::LowOnSpace => (live.bytes / 16).max(GARBAGE_BYTES_MIN),
+    };
+    let tombstones: u64 = version.tables().map(|file| file.table.tombstone_count()).sum();
+    if version.stored_bytes().saturating_sub(retained_bytes(version, live)) > tolerated
+        || tombstones > live.rows.max(TOMBSTONES_MIN)
+    {
+        return Some(Reclaim::Tables);
+    }
+    let stale_bytes: u64 = version.blobs.values().map(|blobs| blobs.stale_bytes).sum();
+    let is_old = |stat: &std::fs::Metadata| {
+        stat.modified()
+            .is_ok_and(|time| time.elapsed().is_ok_and(|age| age > FILE_AGE_MAX))
+    };
+    (load == Load::LowOnSpace && stale_bytes > 2 * tolerated || version.stats().any(is_old))
+        .then_some(Reclaim::Everything)
+}
+
+fn nominal_bytes(size: Size) -> u64 {
+    size.bytes.saturating_add(size.rows.saturating_mul(ROW_OVERHEAD_BYTES))
+}
+
+/// Estimates the stored size after [`Reclaim::Tables`]. The base calibrates the estimate, so that it is exact without newer runs.
+fn retained_bytes(version: &Version, live: Size) -> u64 {
+    let (now, then) = (nominal_bytes(live), version.base_size.map_or(0, nominal_bytes));
+    if then == 0 {
+        return now;
+    }
+    let blobs = version.blobs.values().filter(|blobs| blobs.level == BASE);
+    let base = table_bytes(version, BASE..=BASE)
+        + blobs
+            .map(|it| it.relocated_bytes().unwrap_or(it.stat.len()))
+            .sum::<u64>();
+    ((u128::from(base) * u128::from(now.min(then)) / u128::from(then)) as u64).saturating_add(now.saturating_sub(then))
+}
+
+/// Estimates the output of [`Reclaim::Everything`].
+pub(super) fn compacted_bytes(version: &Version) -> u64 {
+    let estimate = version
+        .live()
+        .map_or(u64::MAX, |live| (nominal_bytes(live) / 8).saturating_mul(9));
+    estimate.min(version.stored_bytes())
+}
+
+/// Estimates the size of the files that a step writes.
+pub(super) fn output_bytes(version: &Version, step: Step) -> u64 {
+    let (levels, limit) = match step {
+        Step::Move(_) => return 0,
+        Step::Merge(from, to) => (from..=to, u64::MAX),
+        Step::MergeAll => (0..=BASE, compacted_bytes(version)),
+    };
+    let blobs = version.blobs.values().filter(|blobs| levels.contains(&blobs.level));
+    limit.min(blobs.filter_map(|blobs| blobs.relocated_bytes()).sum::<u64>() + table_bytes(version, levels))
+}

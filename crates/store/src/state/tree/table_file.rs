@@ -1,0 +1,174 @@
+//! A table file, with its filter and its index in memory if the budget allows.
+//!
+//! The library can pin them only for whole levels, as chosen when the tree is opened, so a growing state would exceed any budget.
+
+use std::fs::{self, File};
+use std::sync::Arc;
+
+use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
+use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock, KeyedBlockHandle};
+use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice, Table};
+
+use super::version::Descriptors;
+
+/// The size of the largest block that is read without the block cache. Caching a small one costs more than reading it again.
+const UNCACHED_BYTES_MAX: u32 = 16 << 10;
+
+#[derive(Clone)]
+pub(super) struct TableFile {
+    pub table: Table,
+    pub stat: Arc<fs::Metadata>,
+    /// The blob files that the table points into, each with the size of those values.
+    pub references: Arc<[(u64, u64)]>,
+    filter: Option<Arc<Directory<Slice>>>,
+    index: Option<Arc<Directory<(u32, u32)>>>,
+}
+
+/// A sorted list of key ranges, each with a value.
+struct Directory<T> {
+    /// The last key of each range, concatenated.
+    keys: Vec<u8>,
+    /// The start of each key, and the end of the last.
+    offsets: Vec<u32>,
+    values: Vec<T>,
+}
+
+impl<T> Directory<T> {
+    fn new(blocks: &[KeyedBlockHandle], value: impl FnMut(&KeyedBlockHandle) -> Result<T>) -> Result<Directory<T>> {
+        let mut keys = Vec::with_capacity(blocks.iter().map(|block| block.end_key().len()).sum());
+        let ends = blocks.iter().map(|block| {
+            keys.extend_from_slice(block.end_key());
+            keys.len() as u32
+        });
+        let offsets = std::iter::once(0).chain(ends).collect();
+        let mut values: Vec<T> = blocks.iter().map(value).collect::<Result<_>>()?;
+        values.shrink_to_fit();
+        Ok(Directory { keys, offsets, values })
+    }
+
+    /// Returns the value of the first range that can contain `key`, which has the key's newest entry.
+    fn find(&self, key: &[u8]) -> Option<&T> {
+        let (mut low, mut high) = (0, self.values.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.keys[self.offsets[middle] as usize..self.offsets[middle + 1] as usize] < *key {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        self.values.get(low)
+    }
+}
+
+impl TableFile {
+    pub fn new(table: &Table) -> Result<TableFile> {
+        // The list has no checksum, and the library allocates as many elements as it declares.
+        if let Some(list) = table.regions.linked_blob_files {
+            let count = lsm_tree::file::read_exact(&File::open(&*table.path)?, *list.offset(), 4)?;
+            if *count != (list.size() / 32).to_le_bytes() {
+                return Err(lsm_tree::Error::InvalidHeader("linked blob files"));
+            }
+        }
+        let references = table.list_blob_file_references()?.unwrap_or_default();
+        Ok(TableFile {
+            table: table.clone(),
+            stat: Arc::new(fs::metadata(&*table.path)?),
+            references: references
+                .iter()
+                .map(|linked| (linked.blob_file_id, linked.bytes))
+                .collect(),
+            filter: None,
+            index: None,
+        })
+    }
+
+    /// Loads the filter if it is partitioned and fits in `budget`, and otherwise releases it.
+    pub fn load_filter(&mut self, descriptors: &Descriptors, budget: &mut u64) -> Result<()> {
+        match self.table.regions.filter_tli {
+            Some(top) if spend(budget, u64::from(self.table.filter_size()) + u64::from(top.size())) => {
+                if self.filter.is_none() {
+                    let file = self.open(descriptors)?;
+                    let partition = |block: &KeyedBlockHandle| {
+                        Ok(Block::from_file(&file, *block.as_ref(), CompressionType::None)?.data)
+                    };
+                    self.filter = Some(Arc::new(Directory::new(&self.blocks(&file, top)?, partition)?));
+                }
+            }
+            Some(_) | None => self.filter = None,
+        }
+        Ok(())
+    }
+
+    /// Like [`TableFile::load_filter`], for the index. It is about as large in memory as on disk.
+    pub fn load_index(&mut self, descriptors: &Descriptors, budget: &mut u64) -> Result<()> {
+        let is_eligible = self.filter.is_some() && u32::try_from(self.stat.len()).is_ok();
+        if !self
+            .table
+            .regions
+            .index
+            .is_some_and(|index| is_eligible && spend(budget, index.size().into()))
+        {
+            self.index = None;
+        } else if self.index.is_none() {
+            let (file, mut blocks) = (self.open(descriptors)?, Vec::new());
+            for partition in self.blocks(&file, self.table.regions.tli)? {
+                blocks.extend(self.blocks(&file, partition.into_inner())?);
+            }
+            self.index = Some(Arc::new(Directory::new(&blocks, |block| {
+                Ok((*block.offset() as u32, block.size()))
+            })?));
+        }
+        Ok(())
+    }
+
+    fn open(&self, descriptors: &Descriptors) -> Result<Arc<File>> {
+        Ok(descriptors.table(self.table.id(), &self.table.path)?)
+    }
+
+    /// Returns the blocks that an index block lists.
+    fn blocks(&self, file: &File, index: BlockHandle) -> Result<Vec<KeyedBlockHandle>> {
+        let index = IndexBlock::new(Block::from_file(
+            file,
+            index,
+            self.table.metadata.index_block_compression,
+        )?);
+        Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
+    }
+
+    /// Returns the newest entry of `key`, whose Bloom filter hash is `hash`.
+    pub fn get(&self, descriptors: &Descriptors, key: &[u8], hash: u64) -> Result<Option<InternalValue>> {
+        let Some(filter) = &self.filter else {
+            return self.table.get(key, SeqNo::MAX, hash);
+        };
+        if let Some(partition) = filter.find(key)
+            && !StandardBloomFilterReader::new(partition)?.contains_hash(hash)
+        {
+            return Ok(None);
+        }
+        match self.index.as_ref().and_then(|index| index.find(key)) {
+            Some(&(offset, size)) if size <= UNCACHED_BYTES_MAX => {
+                let handle = BlockHandle::new(lsm_tree::table::BlockOffset(offset.into()), size);
+                let block = Block::from_file(
+                    &*self.open(descriptors)?,
+                    handle,
+                    self.table.metadata.data_block_compression,
+                )?;
+                Ok(DataBlock::new(block).point_read(key, SeqNo::MAX).map(|mut entry| {
+                    entry.key.seqno += self.table.global_seqno();
+                    entry
+                }))
+            }
+            // Unlike a point read, a range does not load the filter again.
+            Some(_) | None => {
+                let next = self.table.range(Slice::from(key)..).next().transpose()?;
+                Ok(next.filter(|entry| *entry.key.user_key == *key))
+            }
+        }
+    }
+}
+
+fn spend(budget: &mut u64, bytes: u64) -> bool {
+    budget.checked_sub(bytes).map(|left| *budget = left).is_some()
+}
