@@ -18,7 +18,7 @@ use divan::Bencher;
 use divan::counter::ItemsCount;
 use fixtures::node::{ApplicationKind, COMMANDS, Node};
 use fixtures::world;
-use store::state::{FjallBackend, FjallOptions};
+use store::state::{DiskBackend, DiskOptions};
 
 /// The number of counters over which the commands are spread.
 const KEYS: u64 = 100_000;
@@ -45,7 +45,7 @@ fn native(bencher: Bencher<'_, '_>) {
 fn measure(bencher: Bencher<'_, '_>, runs: ApplicationKind) {
     let world = world::threads();
     let directory = tempfile::tempdir().expect("a directory");
-    let backend = FjallBackend::open(&directory.path().join("state"), FjallOptions::default()).expect("a store");
+    let backend = DiskBackend::open(&directory.path().join("state"), DiskOptions::default()).expect("a store");
     let streams = directory.path().join("streams");
     let node = RefCell::new(Node::new(runs, KEYS, &world.environment, &streams, Arc::new(backend)));
     bencher

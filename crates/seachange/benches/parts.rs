@@ -112,7 +112,7 @@ mod state {
     use divan::Bencher;
     use divan::counter::ItemsCount;
     use machine::StateRead;
-    use store::state::{FjallBackend, FjallOptions, MemoryBackend, State, StateOptions};
+    use store::state::{DiskBackend, DiskOptions, MemoryBackend, State, StateOptions};
     use tempfile::TempDir;
 
     use crate::fixtures::state::{self, TABLE, hashed, key, row};
@@ -126,7 +126,7 @@ mod state {
     /// Returns a state with all rows in the store, and none in memory except in the store's own block cache.
     fn filled(cache_bytes: usize) -> (TempDir, State) {
         let directory = tempfile::tempdir().expect("a directory");
-        let backend = FjallBackend::open(&directory.path().join("state"), FjallOptions::default()).expect("a store");
+        let backend = DiskBackend::open(&directory.path().join("state"), DiskOptions::default()).expect("a store");
         let state = state::filled(Arc::new(backend), ROWS, cache_bytes);
         (directory, state)
     }

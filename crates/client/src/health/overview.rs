@@ -72,6 +72,8 @@ fn member_health(member: &Member, observed: &MemberObservation, committed: u64) 
         refuses: status.and_then(|status| status.refuses.clone()),
         clock_off_ms: status.map(|status| status.clock_off_ms),
         process_ms: status.and_then(|status| status.process_ms),
+        live_bytes: status.and_then(|status| status.live_bytes),
+        stored_bytes: status.and_then(|status| status.stored_bytes),
     }
 }
 

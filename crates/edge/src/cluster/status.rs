@@ -21,6 +21,9 @@ const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
 /// The timeout for counting failed timers. A node must report its status even if it cannot read its state.
 const FAILED_TIMERS_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// The time for which the status waits for the current digest. After that, it shows an earlier one with its index.
+const DIGEST_TIME_MAX: Duration = Duration::from_millis(500);
+
 // The 503 of `/readyz` is documented as a normal response, not as a problem.
 problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 
@@ -40,6 +43,9 @@ pub(crate) async fn show(api: Api, RawQuery(query): RawQuery) -> Json<NodeStatus
 
 /// Returns the node's status and timer backlog, and optionally the number of failed timers.
 pub(super) async fn details(api: &Api, with_failed_timers: bool) -> NodeStatus {
+    timeout(&api.environment, DIGEST_TIME_MAX, api.cluster.settle_digest())
+        .await
+        .ok();
     let backlog = api.cluster.timer_backlog();
     let mut details = of_node(api);
     details.timer_backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
@@ -103,7 +109,9 @@ pub(crate) fn of_node(api: &Api) -> NodeStatus {
     shown.leader_http = status.leader.and_then(|leader| api.router.address(leader));
     shown.last = status.last.0;
     shown.committed = status.committed.0;
-    shown.applied = status.applied.0;
+    // Clients compare the digests of members with equal `applied`.
+    shown.applied = status.digest_index.0;
+    (shown.live_bytes, shown.stored_bytes) = (status.live_bytes, status.stored_bytes);
     shown.digest = status.digest.to_string();
     shown.refuses = status.refuses;
     shown.clock_off_ms = status.clock_off_ms;

@@ -244,6 +244,7 @@ fn without_progress(status: &NodeStatus) -> NodeStatus {
     timeless.process_ms = None;
     timeless.clients.clear();
     timeless.digest.clear();
+    (timeless.live_bytes, timeless.stored_bytes) = (None, None);
     timeless.members.iter_mut().for_each(|member| member.matched = None);
     timeless
 }

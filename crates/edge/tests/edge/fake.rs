@@ -714,6 +714,9 @@ impl Overview for Fake {
             problems: Vec::new(),
             log_ahead_ms: state.log_ahead_ms,
             elections: 0,
+            digest_index: state.applied,
+            live_bytes: None,
+            stored_bytes: None,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Timers that a version of the built-in `documents` application sets when it becomes active.
+//! Special handling of the built-in `documents` application: its deletions, and the timers that a new version sets.
 //!
 //! A change of a collection's rules can require an update of its existing documents. The update is started by the entry
 //! that switches the version, so it cannot be lost if the node that requested the change fails.
@@ -11,6 +11,21 @@ use crate::tables::model::json::{self, Items};
 use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, Stop, TIMERS};
 
 const APPLICATION: &str = "documents";
+
+impl crate::Request {
+    /// Returns whether the request does nothing but delete documents.
+    #[must_use]
+    pub fn only_deletes_documents(&self) -> bool {
+        type Object<T> = std::collections::BTreeMap<String, T>;
+        let parse = || serde_json::from_slice::<Object<Vec<Object<&serde_json::value::RawValue>>>>(&self.payload);
+        (&*self.application, &*self.command) == (APPLICATION, "write")
+            && parse().is_ok_and(|it| {
+                it.values()
+                    .flatten()
+                    .all(|write| write.get("how").is_some_and(|how| how.get() == r#""delete""#))
+            })
+    }
+}
 
 impl Machine {
     /// Performs a step of a change. If the step activates a new version of `documents`, sets that version's timers.

@@ -54,8 +54,14 @@ pub struct Status {
     pub committed: Index,
     /// Last index applied.
     pub applied: Index,
-    /// The digest as of `applied`.
+    /// The digest as of `digest_index`.
     pub digest: StateDigest,
+    /// The last entry whose digest is known. It briefly lags behind `applied` after writes.
+    pub digest_index: Index,
+    /// The size of the checkpointed rows, if the storage engine counts it.
+    pub live_bytes: Option<u64>,
+    /// The size of the files that hold them, likewise.
+    pub stored_bytes: Option<u64>,
     /// The reason why the node rejects commands, or would reject them as the leader: its disk is low on space.
     pub refuses: Option<String>,
     /// The difference between this node's clock and the clocks of a majority of the voters.

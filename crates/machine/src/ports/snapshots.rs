@@ -44,4 +44,8 @@ pub trait Disks: Send + Sync {
     fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>>;
     /// Rereads and verifies all data on this node's disk. The node stops if it finds corruption.
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>>;
+    /// Waits until the status has a digest that includes the entries applied so far.
+    fn settle_digest(&self) -> Pending<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
 }

@@ -53,6 +53,9 @@ pub trait StateTxn: StateRead {
     fn delete(&mut self, table: TableId, key: &[u8]);
     /// Writes a row with its precomputed hash, or deletes the row. Returns the hash of the previous row.
     ///
+    /// An implementation may return `None` instead of reading the previous row. Its owner must then subtract that row from
+    /// every digest that the state machine reports or saves, so apply must never depend on the sum of the rows.
+    ///
     /// # Errors
     /// Fails if the previous row cannot be read. In that case, nothing is written.
     fn replace(

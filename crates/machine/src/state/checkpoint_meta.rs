@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::machine::Position;
 use super::system::{POSITION_KEY, system_row};
+use crate::log::codec::Codec;
 use crate::{
     Index, NODE_TABLE, Offset, Row, RowHash, SYSTEM_TABLE, StateDigest, StateError, StateRead, TableId, record,
 };
@@ -54,6 +55,19 @@ impl RowSums {
 }
 
 impl CheckpointMeta {
+    /// The key of the system row that holds the metadata.
+    pub const KEY: &[u8] = POSITION_KEY;
+
+    /// Replaces the digest in the row under [`CheckpointMeta::KEY`].
+    ///
+    /// # Errors
+    /// Fails if the row cannot be decoded.
+    pub fn set_digest(row: &mut Row, digest: StateDigest) -> Result<(), StateError> {
+        let position = Position::from_bytes(&row.document).map_err(|error| StateError::Failed(error.to_string()))?;
+        row.document = Position { digest, ..position }.to_bytes().into();
+        Ok(())
+    }
+
     /// Reads the metadata from the system table. Returns `None` if no checkpoint has been written.
     ///
     /// # Errors

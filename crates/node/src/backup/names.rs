@@ -5,6 +5,7 @@ use std::fmt;
 
 use machine::log::codec::Codec;
 use machine::{Catalog, ClusterId, Index, Offset, Term, TimeMs, record};
+use store::state::files::StateFile;
 
 /// The suffix of a snapshot's manifest, which is written last and marks the snapshot as complete.
 pub(super) const DONE: &str = ".done";
@@ -208,6 +209,29 @@ record!(SegmentName {
 });
 
 impl SegmentName {
+    /// The directory of the files of file snapshots, which are named like segments. No stream can have this name.
+    const STATE: &str = "_state";
+
+    /// Returns the name under which `snapshot` uploads a file. Its size takes the place of the base offset.
+    pub fn of_state_file(file: &StateFile, snapshot: SnapshotName) -> SegmentName {
+        SegmentName {
+            stream: Self::STATE.to_owned(),
+            base: Offset(file.bytes),
+            digest: file.hash,
+            index: snapshot.index,
+            upload: snapshot.upload,
+        }
+    }
+
+    pub fn is_state_file(&self) -> bool {
+        self.stream == Self::STATE
+    }
+
+    /// Returns the part of the name that is equal in every upload of the same bytes.
+    pub fn contents(&self) -> (String, Offset, u128) {
+        (self.stream.clone(), self.base, self.digest)
+    }
+
     /// Returns the first segment of each upload in a manifest. If the key changed during an upload, that segment has the
     /// older key.
     pub(super) fn first_of_each_upload(segments: &[SegmentName]) -> Vec<&SegmentName> {

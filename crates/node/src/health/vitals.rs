@@ -23,6 +23,8 @@ use crate::storage::maintenance::Maintenance;
 const RESPONSE_LIFETIME: Duration = Duration::from_secs(3);
 /// The time within which each essential task must complete a round.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(15);
+/// The largest lag of a follower that is attributed to entries in flight.
+const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;
 const STALLS_RETAINED: usize = 256;
 
 /// The evidence of this node's and the other members' progress.
@@ -104,6 +106,11 @@ impl Vitals {
             .map(|member| member.matched.unwrap_or_default());
         let (running, previous) = self.applied_state.activity.checkpoint_times(now);
         let has_log = self.maintenance.lifecycle().votes_from().is_none() && !self.maintenance.is_fetching();
+        let has_installed = self.maintenance.lifecycle().metadata().generation > 0;
+        let is_unverified = self.maintenance.is_fetching() || has_installed && self.maintenance.has_unverified_files();
+        // Another follower may already have completed the quorum. The caller cannot serve reads without those entries.
+        let lacks_tail =
+            matched.is_some_and(|matched| (1..=IN_FLIGHT_BYTES_MAX).contains(&self.log.bytes_after(matched)));
         let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let Observations {
             stalls,
@@ -131,7 +138,8 @@ impl Vitals {
             checkpoint_ms: milliseconds(running.max(previous)),
             may_lead: has_log && summary.parked.is_none() && verdict.fault.is_none(),
             space: self.disk_space.space(),
-            needs_reserve: verdict.awaits_commit && self.disk_space.check(Purpose::Normal).is_err(),
+            is_unverified,
+            needs_reserve: (verdict.awaits_commit || lacks_tail) && self.disk_space.check(Purpose::Normal).is_err(),
             bytes_until_freed: matched
                 .filter(|matched| matched < freed_at)
                 .map(|matched| self.log.bytes_between(matched, *freed_at)),

@@ -14,7 +14,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, lifecycle: Lifecycle
         let summary = watch.state.summary();
         let difference = summary.comparison.difference(proposer.node(), &summary.catalog.voters);
         // Ignore a digest that was reported before a restart or rebuild, because it may not describe the current data.
-        let now = |difference: &Difference| summary.marked == Some((difference.mark, difference.own));
+        let now = |difference: &Difference| summary.marked() == Some((difference.mark, difference.own));
         if let Some(difference) = difference.filter(now) {
             lifecycle.diverged(&format!(
                 "this node's digest before entry {} is {}, but a majority of the voters have {}",
@@ -28,7 +28,10 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, lifecycle: Lifecycle
 /// Reports this node's digest at the current mark, unless that digest is already recorded.
 async fn report(proposer: &Proposer, state: &AppliedState) {
     let summary = state.summary();
-    let Some((mark, digest)) = summary.marked.filter(|(mark, _)| *mark == summary.comparison.mark) else {
+    if let Some((mark, _)) = &summary.marked {
+        state.settled.reach(*mark).await;
+    }
+    let Some((mark, digest)) = summary.marked().filter(|(mark, _)| *mark == summary.comparison.mark) else {
         return;
     };
     if summary.comparison.found.get(&proposer.node()) == Some(&digest) {

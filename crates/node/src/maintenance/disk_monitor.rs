@@ -1,6 +1,9 @@
 //! Measures free disk space.
 
 use machine::Index;
+use store::state::Usage;
+use store::state::files::disk_usage;
+use tracing::warn;
 
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
@@ -8,6 +11,9 @@ use crate::raft::Group;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::repair::delete_damaged_logs;
+
+/// The number of rounds without an attempt after which a partial download is deleted.
+const DOWNLOAD_ROUNDS_MAX: u32 = 1200;
 
 /// Monitors free disk space, and purges the log when space is low.
 pub async fn run(
@@ -18,8 +24,33 @@ pub async fn run(
     log_keep_entries: u64,
 ) {
     watch.report_rounds("disk monitor");
+    let mut rounds_since_download = 0;
     while watch.pause(MAINTENANCE_INTERVAL).await {
-        disk_space.record(maintenance.lifecycle().free_bytes());
+        let free = maintenance.lifecycle().free_bytes();
+        match maintenance.backend().map_or(Ok(None), |backend| backend.usage()) {
+            Ok(Some(usage)) => {
+                let is_alone = watch.catalog().voters.len() <= 1;
+                disk_space.record_with_working_space(
+                    free,
+                    working_space(&maintenance, usage, is_alone, disk_space.above_reserve()),
+                );
+                maintenance.wake_applier();
+            }
+            Ok(None) => disk_space.record(free),
+            Err(error) => return maintenance.lifecycle().state_failed(&error),
+        }
+        if let Err(error) = maintenance.snapshot_store().release_unused() {
+            warn!(%error, "cannot delete the files of an old snapshot");
+        }
+        rounds_since_download = if maintenance.is_fetching() {
+            0
+        } else {
+            (rounds_since_download + 1) % (DOWNLOAD_ROUNDS_MAX + 1)
+        };
+        if rounds_since_download == DOWNLOAD_ROUNDS_MAX {
+            maintenance.discard_download();
+        }
+
         if disk_space.is_low() && maintenance.lifecycle().votes_from().is_none() {
             // The next round tries again.
             delete_damaged_logs(maintenance.lifecycle()).ok();
@@ -31,4 +62,21 @@ pub async fn run(
             group.purge(Index(through)).await;
         }
     }
+}
+
+/// Returns the free space that a compaction of the whole state needs, with the copy that a lone node has yet to make. Without it,
+/// deleting rows could not free any space. Blocks.
+fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_bytes: u64) -> u64 {
+    // The exact amount matters only near the limit.
+    if spare_bytes / 4 > usage.stored_bytes {
+        return usage.compacted_bytes;
+    }
+    let lifecycle = maintenance.lifecycle();
+    let directories = [
+        lifecycle.state_directory(lifecycle.metadata().generation),
+        lifecycle.data().join("snapshots"),
+    ];
+    // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
+    let peak = usage.stored_bytes * (1 + u64::from(is_alone)) + usage.compacted_bytes;
+    peak.saturating_sub(disk_usage(&directories))
 }

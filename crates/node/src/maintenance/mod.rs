@@ -2,6 +2,7 @@
 
 pub(crate) mod comparison_duty;
 pub(crate) mod digest_comparison;
+pub(crate) mod digest_reads;
 pub(crate) mod disk_monitor;
 pub(crate) mod local_metadata;
 pub(crate) mod scrub;

@@ -7,17 +7,34 @@ use tracing::{info, warn};
 
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
+use crate::storage::applier_message::Depth;
 use crate::storage::error::STOPPING;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::snapshots::StorageProblem;
+
+/// The interval at which a scrub also compares the rows of a state that has file checksums with the digest.
+const ROWS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The interval between attempts to verify a converted or received state.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Scrubs all data on disk at startup, and then periodically.
 pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interval: Duration) {
     // A new node has nothing to verify before its first entry.
     watch.state.applied.reach(Index(1)).await;
+    let mut rows_due_at = watch.now();
     loop {
-        match maintenance.scan().await {
+        let was_unverified = maintenance.has_unverified_files();
+        let depth = if was_unverified || watch.now() >= rows_due_at {
+            Depth::Rows
+        } else {
+            Depth::Files
+        };
+        match maintenance.scan_to(depth).await {
             Ok(scanned) => {
+                if depth == Depth::Rows {
+                    rows_due_at = watch.now() + ROWS_INTERVAL;
+                }
+
                 info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }
             Err(StorageProblem::Failed(reason)) if reason == STOPPING && watch.is_stopping() => return,
@@ -26,6 +43,9 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
         let scanned = watch.now();
         // Reread the interval each time, because the setting may change.
         while watch.now() - scanned < scan_interval(&watch.catalog(), configured_interval) {
+            if maintenance.has_unverified_files() && (!was_unverified || watch.now() - scanned >= RETRY_INTERVAL) {
+                break;
+            }
             if !watch.pause(MAINTENANCE_INTERVAL).await {
                 return;
             }

@@ -3,20 +3,30 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use environment::Instant;
 use machine::{Index, NodeId, Setting};
 use store::log::Log;
+use store::snapshot::Header;
 use tracing::warn;
 
 use crate::background::StateWatch;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
 use crate::raft::Group;
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::error::STOPPING;
+use crate::storage::error::{STOPPING, StorageError};
 use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 
+/// The size of the entries in one round from which the node is busy, and the time without such a round after which it is quiet.
+const BUSY_BYTES: u64 = 256 << 10;
+const QUIET_AFTER: Duration = Duration::from_secs(10);
+/// The size of obsolete files that never justifies a snapshot.
+const GARBAGE_BYTES_MIN: u64 = 8 << 20;
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
+
 /// Creates a snapshot whenever enough of the log has been applied since the last one, and purges the entries that it
-/// replaces.
+/// replaces. Creates one earlier if that frees disk space.
 pub async fn run(
     watch: StateWatch,
     maintenance: Maintenance,
@@ -33,37 +43,109 @@ pub async fn run(
     // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
     let mut pending_bytes = log.bytes_between(snapshot, watch.state.summary().applied);
     let mut counted = applied_bytes.load(Ordering::Relaxed);
+    let (mut backoff, mut quiet_since) = (Backoff::default(), watch.now());
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let applied = applied_bytes.load(Ordering::Relaxed);
-        pending_bytes += applied - std::mem::replace(&mut counted, applied);
-        let set = watch.catalog().setting(Setting::SnapshotLogBytes);
-        let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), snapshot_bytes);
+        let added = applied - std::mem::replace(&mut counted, applied);
+        pending_bytes += added;
+        if added >= BUSY_BYTES {
+            quiet_since = watch.now();
+        }
+        let (catalog, is_low) = (watch.catalog(), disk_space.is_low());
+        let is_alone = catalog.voters.len() <= 1;
+        // Links cost nothing. But a member that downloads a large snapshot needs the log after it for longer.
+        let is_cheap = !is_alone && snapshot_store.newest_files().is_some() && !maintenance.is_serving_snapshot();
+        let cost_bytes = if is_cheap { 0 } else { snapshot_bytes };
+        let set = catalog.setting(Setting::SnapshotLogBytes);
+        let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), cost_bytes);
         // Raft enforces the limit on the number of retained entries, so only the size limit is enforced here. Check on
         // every iteration, because Raft learns of a new snapshot asynchronously.
         let purged = log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let bytes_after = |index| log.bytes_between(index, snapshot);
-        if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
+        if let Some(through) = purge_point(purged..snapshot, if is_low { 0 } else { interval_bytes }, bytes_after) {
             group.purge(through).await;
         }
         let staggered_bytes = staggered(pending_bytes, group.node());
-        let is_postponed = is_early(staggered_bytes, snapshot_bytes)
-            && has_space_to_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve())
-            && replay_allows_postponing(pending_bytes, snapshot_bytes, interval_bytes, options.replay_keep_bytes);
-        if staggered_bytes < interval_bytes || is_postponed {
+        let is_postponed = is_early(staggered_bytes, cost_bytes)
+            && has_space_to_postpone(pending_bytes, cost_bytes, disk_space.above_reserve())
+            && replay_allows_postponing(pending_bytes, cost_bytes, interval_bytes, options.replay_keep_bytes);
+        let frees_space = is_low && pending_bytes >= LOG_KEEP_BYTES_MIN
+            || retains_garbage(&maintenance, &disk_space, watch.now() - quiet_since >= QUIET_AFTER);
+        let is_due = staggered_bytes >= interval_bytes && !is_postponed
+            || frees_space
+            || is_alone && lacks_copy(&maintenance, &disk_space);
+        if !is_due || !backoff.allows(watch.now(), disk_space.snapshot_budget()) {
             continue;
         }
-        match maintenance.create().await {
+        match create(&maintenance, frees_space).await {
             Ok(header) => {
                 (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.created_bytes(), 0);
+                backoff = Backoff::default();
                 group.snapshot_created().await;
             }
             Err(error) if error.to_string() == STOPPING && watch.is_stopping() => return,
-            // The next iteration retries. The cause was already reported where it was detected.
-            Err(error) => warn!(
-                error = error.to_string(),
-                "cannot create a snapshot; the log is not purged"
-            ),
+            Err(error) => {
+                warn!(
+                    error = error.to_string(),
+                    "cannot create a snapshot; the log is not purged"
+                );
+                backoff.fail(watch.now(), disk_space.snapshot_budget());
+            }
         }
+    }
+}
+
+async fn create(maintenance: &Maintenance, drops_older: bool) -> Result<Arc<Header>, StorageError> {
+    let (header, snapshot_store) = (maintenance.create().await?, maintenance.snapshot_store().clone());
+    if drops_older {
+        maintenance
+            .work("snapshot removal", move || Ok(snapshot_store.drop_older()?))
+            .await?;
+    }
+    Ok(header)
+}
+
+/// Returns whether the snapshots retain enough files that the state no longer has to justify their replacement.
+fn retains_garbage(maintenance: &Maintenance, disk_space: &DiskSpace, is_quiet: bool) -> bool {
+    let Some((backend, usage)) = maintenance.backend().zip(maintenance.usage()) else {
+        return false;
+    };
+    let tolerated = match disk_space.above_reserve() {
+        spare if spare <= usage.stored_bytes => usage.stored_bytes / 16,
+        _ if is_quiet => usage.stored_bytes / 2,
+        _ => return false,
+    };
+    maintenance.snapshot_store().obsolete_bytes(&*backend.view()) > tolerated.max(GARBAGE_BYTES_MIN)
+}
+
+/// Returns whether the newest snapshot shares the state's files, although the disk has space for a copy.
+fn lacks_copy(maintenance: &Maintenance, disk_space: &DiskSpace) -> bool {
+    maintenance
+        .snapshot_store()
+        .newest_files()
+        .is_some_and(|newest| !newest.list.is_copy)
+        && maintenance
+            .usage()
+            .is_some_and(|usage| usage.stored_bytes + GARBAGE_BYTES_MIN < disk_space.snapshot_budget())
+}
+
+/// The delay after failed attempts, each of which may write as much as the disk allows.
+#[derive(Default)]
+struct Backoff {
+    delay: Duration,
+    until: Instant,
+    /// The most space that a failed attempt has had.
+    budget: u64,
+}
+
+impl Backoff {
+    fn fail(&mut self, now: Instant, budget: u64) {
+        self.delay = (self.delay * 2).clamp(MAINTENANCE_INTERVAL, RETRY_DELAY_MAX);
+        (self.until, self.budget) = (now + self.delay, self.budget.max(budget));
+    }
+
+    fn allows(&self, now: Instant, budget: u64) -> bool {
+        now >= self.until || budget / 5 * 4 > self.budget
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use machine::NodeId;
 use tracing::{info, warn};
 
+use super::followers::Followers;
 use crate::background::StateWatch;
 use crate::health::Vitals;
 use crate::limits::{CLOCK_INTERVAL, CLOCK_SKEW_MAX};
@@ -22,6 +23,7 @@ pub struct ClockPoller {
     pub watch: StateWatch,
     pub group: Group,
     pub clocks: Clocks,
+    pub followers: Followers,
     pub vitals: Arc<Vitals>,
     pub metrics: Arc<Metrics>,
 }
@@ -53,8 +55,10 @@ impl ClockPoller {
     /// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
     async fn poll_clock(&self, node: NodeId) -> Option<(NodeId, Duration)> {
         let started = self.watch.now();
-        let (wall_ms, _) = self.vitals.poll(node, ReportRequest::default(), started).await?;
+        let (wall_ms, report) = self.vitals.poll(node, ReportRequest::default(), started).await?;
         let took = self.watch.now() - started;
+        self.followers
+            .record_verification(node, report.is_none_or(|report| !report.is_unverified));
         // Assume that the response took half of the round trip.
         let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
         self.clocks.record(node, wall_ms.saturating_add(one_way_ms));

@@ -31,6 +31,8 @@ struct Observations {
     ended: Option<(Instant, Index, Index)>,
     rates: BTreeMap<NodeId, CatchUpRate>,
     copies: BTreeMap<NodeId, SnapshotTransfer>,
+    /// The members that have yet to compare the rows of a received snapshot with its digest.
+    unverified: BTreeSet<NodeId>,
 }
 
 /// A member's lag in bytes at two points in time.
@@ -71,7 +73,19 @@ impl Followers {
         }
         seen.rates
             .retain(|node, _| members.iter().any(|member| member.node == *node));
-        seen.near(members, last, now)
+        let mut near = seen.near(members, last, now);
+        near.retain(|node| !seen.unverified.contains(node) || members.iter().any(|it| it.node == *node && it.voter));
+        near
+    }
+
+    /// Records whether a member has verified its state. A learner counts as caught up only then.
+    pub fn record_verification(&self, node: NodeId, is_verified: bool) {
+        let unverified = &mut self.0.lock().unverified;
+        if is_verified {
+            unverified.remove(&node);
+        } else {
+            unverified.insert(node);
+        }
     }
 
     /// Returns a member's lag in bytes and its estimated time to catch up. The estimate is `None` if the lag is not
@@ -98,9 +112,13 @@ impl Followers {
         }
     }
 
-    /// Discards all observations. They are invalid once another node is the leader.
+    /// Discards the observations of progress. They are invalid once another node is the leader.
     pub fn forget(&self) {
-        *self.0.lock() = Observations::default();
+        let mut seen = self.0.lock();
+        *seen = Observations {
+            unverified: std::mem::take(&mut seen.unverified),
+            ..Observations::default()
+        };
     }
 }
 

@@ -82,6 +82,12 @@ pub enum Kind {
     SubmitTimed = 37,
     /// Asks whether the cluster is paused after a restore. Releases up to 0.3.0 close the connection instead.
     IsPaused = 38,
+    /// Like `SnapshotHeader`, but also requests the list of files, if the snapshot has one. Requires level 4.
+    SnapshotFiles = 39,
+    /// Requests a chunk of one of those files.
+    SnapshotFileRead = 40,
+    /// Reports that one of those files does not match its checksum, so that the receiver verifies its data.
+    SnapshotDamaged = 41,
     /// A successful response. In response to a hello, it contains an [`EmptyNode`].
     Response = 100,
     /// An error response, whose body is the message.
@@ -89,7 +95,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    const ALL: [Kind; 30] = [
+    const ALL: [Kind; 33] = [
         Kind::Hello,
         Kind::Welcome,
         Kind::Refusal,
@@ -118,6 +124,9 @@ impl Kind {
         Kind::AddressBook,
         Kind::SubmitTimed,
         Kind::IsPaused,
+        Kind::SnapshotFiles,
+        Kind::SnapshotFileRead,
+        Kind::SnapshotDamaged,
         Kind::Response,
         Kind::Failed,
     ];

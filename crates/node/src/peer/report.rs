@@ -45,10 +45,13 @@ pub struct Report {
     /// Whether the member votes and applies entries.
     pub may_lead: bool,
     pub space: Space,
-    /// Whether the member leads, rejects ordinary writes, and cannot commit the entries that it has already accepted.
+    /// Whether the member leads, rejects ordinary writes, and has accepted entries that are uncommitted or were in flight
+    /// to the caller.
     pub needs_reserve: bool,
     /// The size of the entries that the caller lacks, up to the last one that frees disk space. Only the leader sets it.
     pub bytes_until_freed: Option<u64>,
+    /// Whether the member is receiving a snapshot, or has yet to compare its rows with the digest.
+    pub is_unverified: bool,
 }
 
 record!(Report {
@@ -61,7 +64,8 @@ record!(Report {
     may_lead,
     space,
     needs_reserve,
-    bytes_until_freed
+    bytes_until_freed,
+    is_unverified
 });
 
 /// Decodes the member's wall-clock time in milliseconds, and its report unless its release sends none.

@@ -8,7 +8,7 @@ use environment::channel::{mpsc, oneshot};
 use environment::{Disk, Environment, Instant, timeout};
 use futures::future::{Either, select};
 use host::{Host, RehearsalHost};
-use machine::{Index, Level, Output, RowSums, Scanned, Stop, World};
+use machine::{Entry, Index, Level, Output, RowSums, Scanned, Stop, World};
 use parking_lot::RwLock;
 use store::EntryTxn;
 use store::format::identity;
@@ -19,16 +19,17 @@ use store::streams::{Streams, Trimmed};
 use tracing::info;
 
 use crate::limits::{
-    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL, PARK_RETRY,
-    REHEARSAL_BACKLOG_MAX,
+    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL,
+    FILE_SNAPSHOT_LEVEL, PARK_RETRY, REHEARSAL_BACKLOG_MAX,
 };
 use crate::metrics::Metrics;
 use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
 use crate::state::applied_state::{AppliedState, AppliedSummary};
+use crate::state::pending_digest::PendingDigest;
 use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
 use crate::state::shared_state::SharedState;
-use crate::storage::applier_message::{ApplierMessage, RowsAsOf};
+use crate::storage::applier_message::{ApplierMessage, Depth, RowsAsOf};
 use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
 use crate::storage::error::StorageError;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
@@ -75,6 +76,8 @@ pub struct Applier {
     pub quarantine: Quarantine,
     /// The reason why the node is parked, if it is.
     pub park_reason: Option<String>,
+    /// The last mark, and the digest before it.
+    pub marked: Option<(Index, PendingDigest)>,
     /// Thresholds that trigger a checkpoint: dirty bytes, and time spent applying entries.
     pub checkpoint_after: (usize, Duration),
     /// Size of the dirty rows at which the applier waits for the checkpoint in progress.
@@ -301,10 +304,12 @@ impl Applier {
             self.applied_state.record_rehearsal_failure(change, &why);
         }
         let next = guard.machine.applied().next();
+        let correction = guard.state.correction();
         let summary = AppliedSummary {
+            marked: self.marked.clone(),
             failed_at: (parked.is_some() && self.quarantine.is_quarantined(next)).then_some(next),
             parked,
-            ..AppliedSummary::of(&guard.machine)
+            ..AppliedSummary::of(&guard.machine, correction)
         };
         drop(guard);
         if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
@@ -354,6 +359,10 @@ impl Applier {
 
     fn apply_machine(&mut self, shared: &mut SharedState, index: Index, payload: &[u8]) -> Result<Output, Stop> {
         let mut txn = EntryTxn::new(&mut shared.state);
+        // A mark reads the digest in the middle of its entry, so the correction must not change during that entry.
+        if !Entry::is_mark(payload) {
+            txn.defer_reads();
+        }
         if shared.machine.catalog().has(machine::Feature::Topics) {
             txn.split_batches();
         }
@@ -379,6 +388,9 @@ impl Applier {
             .publish_partition_transactions(shared.machine.kafka());
         txn.append_events(shared.machine.time(), &mut self.streams)
             .map_err(|error| Stop::Halt(error.to_string()))?;
+        if let Some((mark, digest)) = shared.machine.marked().filter(|(mark, _)| *mark == index) {
+            self.marked = Some((mark, PendingDigest::new(digest, shared.state.correction())));
+        }
         self.streams.trim(shared.machine.stream_starts());
         self.streams.set_offloaded(&shared.machine.tiering().offloaded);
         Ok(output)
@@ -440,6 +452,10 @@ impl Applier {
                 checkpoints.last = self.environment.clock.now();
                 self.applied_state.activity.end_checkpoint(checkpoints.last);
             }
+            ApplierMessage::Checkpointed(Err(StorageError::Backend(error @ store::state::Error::Damaged { .. }))) => {
+                self.quarantine.lifecycle().state_failed(&error);
+                return Some(End::Stopped);
+            }
             ApplierMessage::Checkpointed(Err(error)) => return Some(End::Halted(error.to_string())),
             ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
             ApplierMessage::Listing(done) => drop(done.send(Ok(self.streams.listing()))),
@@ -452,7 +468,11 @@ impl Applier {
                 self.streams.evict(&stream, before);
                 done.send(()).ok();
             }
-            ApplierMessage::Scan(done) => checkpoints.requests.waiting.scans.push(done),
+            ApplierMessage::Scan(depth, done) => {
+                checkpoints.requests.waiting.checks_rows |= depth == Depth::Rows;
+                checkpoints.requests.waiting.scans.push(done);
+            }
+            ApplierMessage::Tick => {}
             ApplierMessage::View(done) => checkpoints.requests.waiting.views.push(done),
             ApplierMessage::Stop(done) => {
                 let end = match self.last_checkpoint(checkpoints) {
@@ -487,7 +507,7 @@ impl Applier {
                 }
             }
             if !requested.scans.is_empty() {
-                let scanned = scan(&plan, &*view, &*backend, &log, &*disk);
+                let scanned = scan(&plan, view, requested.checks_rows, &*backend, &log, &*disk);
                 for done in requested.scans {
                     done.send(scanned.clone()).ok();
                 }
@@ -504,6 +524,8 @@ impl Applier {
         }
         let shared = self.shared.read();
         let (bytes, offsets) = (shared.state.dirty_bytes(), shared.machine.unsaved_precopy_offsets());
+        let converts =
+            shared.machine.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL && shared.state.backend().can_convert();
         drop(shared);
         self.metrics.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
@@ -513,7 +535,7 @@ impl Applier {
         // its commands would be replayed.
         let is_large =
             bytes >= bytes_max || checkpoints.applying >= applying_max || offsets >= CHECKPOINT_COPIED_OFFSETS;
-        let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
+        let is_due = is_large || converts || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
         // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
         // for a long time.
         if !requested && !is_due && !self.streams.has_new_trims() {
@@ -584,13 +606,23 @@ impl Applier {
 /// Reads and verifies all data on disk as of a checkpoint.
 fn scan(
     plan: &Plan,
-    view: &dyn View,
+    view: Arc<dyn View>,
+    checks_rows: bool,
     backend: &dyn Backend,
     log: &Log,
     disk: &dyn Disk,
 ) -> Result<Scanned, StorageProblem> {
-    let (_, sums) = checkpoint::check_rows(view)?;
+    let has_files = view.files().is_some();
+    let rows = if checks_rows || !has_files {
+        checkpoint::check_rows(&*view)?.1.rows
+    } else {
+        backend.approximate_rows()
+    };
+    drop(view);
     backend.check_files()?;
+    if checks_rows && has_files {
+        backend.discard_unconverted()?;
+    }
     plan.streams.check(disk)?;
     log.check().map_err(|error| match error {
         store::log::Error::Disk { .. } | store::log::Error::Format(store::format::Error::Disk { .. }) => {
@@ -604,7 +636,7 @@ fn scan(
     })?;
     Ok(Scanned {
         index: plan.index,
-        rows: sums.rows,
+        rows,
     })
 }
 
@@ -630,6 +662,8 @@ struct CheckpointRequests {
 
 #[derive(Default)]
 struct RequestSet {
+    /// Whether one of the scans has [`Depth::Rows`].
+    checks_rows: bool,
     snapshots: Vec<oneshot::Sender<Result<Arc<Header>, StorageProblem>>>,
     scans: Vec<oneshot::Sender<Result<Scanned, StorageProblem>>>,
     views: Vec<oneshot::Sender<Result<RowsAsOf, StorageProblem>>>,

@@ -64,6 +64,11 @@ impl SnapshotCopy {
         })
     }
 
+    /// Returns the path of the finished snapshot.
+    pub(crate) fn path(&self) -> PathBuf {
+        self.snapshots.path(self.start)
+    }
+
     /// Returns the number of bytes received so far.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -109,9 +109,18 @@ pub struct Handle {
 
 impl Handle {
     /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
-    fn require_serving(&self) -> Result<LeaderTerm, SubmitError> {
+    /// `purpose` is called only if the disk is full.
+    fn require_serving(&self, purpose: impl FnOnce() -> Purpose) -> Result<LeaderTerm, SubmitError> {
         let term = self.require_leading()?;
-        self.disk_space.check(Purpose::Normal)?;
+        self.disk_space.check(Purpose::Normal).or_else(|full| {
+            // Below this level, followers would reject a deletion, and it would free no space.
+            let frees_space = self.applied_state.catalog().cluster.level >= crate::limits::FILE_SNAPSHOT_LEVEL;
+            if frees_space {
+                self.disk_space.check(purpose())
+            } else {
+                Err(full)
+            }
+        })?;
         self.require_resumed()?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
@@ -150,7 +159,7 @@ impl Handle {
 
     /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
     fn enqueue_in_order(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
-        let leader_term = self.require_serving();
+        let leader_term = self.require_serving(|| Purpose::of_requests(&requests));
         let mut refused = leader_term.as_ref().err().cloned();
         let leader_term = leader_term.unwrap_or_default();
         let mut enqueue = |request: Request| {
@@ -173,7 +182,7 @@ impl Handle {
     }
 
     async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
-        let leader_term = self.require_serving()?;
+        let leader_term = self.require_serving(|| Purpose::of_requests(requests))?;
         await_replies(self.enqueue_batch(requests, leader_term)).await
     }
 
@@ -202,7 +211,7 @@ impl Handle {
         }
         let is_client_request = body.is_client_request();
         if is_client_request {
-            self.require_serving()?;
+            self.require_serving(|| Purpose::of(&body, bytes))?;
         }
         if let Body::RegisterNode(newcomer) | Body::JoinNode(JoinNode { node: newcomer, .. }) = body.bare()
             && (self.applied_state.catalog().cluster.nodes.values()).all(|node| node.nonce != newcomer.nonce)
@@ -661,6 +670,8 @@ impl Overview for Handle {
 
     fn status(&self) -> Status {
         let view = self.group.view();
+        let (digest_index, digest) = self.applied_state.digest();
+        let usage = self.maintenance.usage();
         let summary = self.applied_state.summary();
         let problems = problems::of(self, &summary);
         Status {
@@ -672,7 +683,10 @@ impl Overview for Handle {
             last: view.last,
             committed: view.committed,
             applied: summary.applied,
-            digest: summary.digest,
+            digest,
+            digest_index,
+            live_bytes: usage.and_then(|usage| usage.live_bytes),
+            stored_bytes: usage.map(|usage| usage.stored_bytes),
             refuses: self.disk_space.shortage(),
             clock_off_ms: self.metrics.clock_skew_ms.get(),
             level: summary.catalog.cluster.level,

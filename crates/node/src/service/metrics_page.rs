@@ -158,6 +158,25 @@ impl Observed {
             "Index of the newest snapshot, or 0 if there is none.",
         )
         .is(newest);
+        let usage = maintenance.usage();
+        let mut live = page.gauge(
+            "seachange_state_live_bytes",
+            "Size of the rows as of the last checkpoint. Requires level 4.",
+        );
+        usage
+            .iter()
+            .filter_map(|usage| usage.live_bytes)
+            .for_each(|bytes| live.is(bytes));
+        let mut stored = page.gauge(
+            "seachange_state_stored_bytes",
+            "Size of the state's files, including overwritten and deleted rows. Requires level 4.",
+        );
+        usage.iter().for_each(|usage| stored.is(usage.stored_bytes));
+        page.gauge(
+            "seachange_disk_reserved_bytes",
+            "Free disk space below which writes are rejected: the reserve, and the space for a compaction.",
+        )
+        .is(self.handle.disk_space.reserved());
         page.counter("seachange_snapshots_made_total", "Snapshots created by this node.")
             .is(counts.snapshots.get());
         page.gauge(

@@ -21,8 +21,9 @@ use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
 use crate::peer::report::ReportRequest;
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
+use crate::storage::applier_message::Depth;
 use crate::storage::maintenance::Maintenance;
-use crate::storage::snapshots::ChunkRequest;
+use crate::storage::snapshots::{ChunkRequest, FileRequest};
 
 /// The handler for incoming peer RPCs.
 pub struct PeerCallHandler {
@@ -103,11 +104,14 @@ impl PeerCallHandler {
                 let offer = Offer::from_bytes(&body).map_err(CallFailure::new)?;
                 Ok(self.maintenance.offered(offer).to_bytes())
             }
-            Kind::SnapshotHeader => {
-                let at_least = Index::from_bytes(&body).map_err(CallFailure::new)?;
-                self.snapshot_for(caller, at_least).await
-            }
-            Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
+            Kind::SnapshotHeader | Kind::SnapshotFiles => self.snapshot_for(caller, kind, &body).await,
+            Kind::SnapshotRead | Kind::SnapshotFileRead => self.read_snapshot_chunk(caller, kind, &body).await,
+            Kind::SnapshotDamaged => encode(
+                self.maintenance
+                    .scan_to(Depth::Files)
+                    .await
+                    .map(|scanned| scanned.index),
+            ),
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),
             Kind::IsPaused => Ok(self.cluster.is_paused().to_bytes()),
@@ -149,7 +153,8 @@ impl PeerCallHandler {
         }
     }
 
-    async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, CallFailure> {
+    async fn snapshot_for(&self, caller: NodeId, kind: Kind, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let at_least = Index::from_bytes(request).map_err(CallFailure::new)?;
         if let Some(reason) = self.vitals.fault() {
             return Err(CallFailure::new(reason));
         }
@@ -157,12 +162,27 @@ impl PeerCallHandler {
         let header = self.maintenance.snapshot(at_least).await.map_err(CallFailure::new)?;
         let bytes = self.maintenance.bytes_of(&header).await;
         self.followers.snapshot_started(caller, header.index, bytes);
-        Ok(header.to_bytes())
+        let mut response = header.to_bytes();
+        if kind == Kind::SnapshotFiles {
+            let files = self.maintenance.snapshot_store().offer_files(header.index);
+            if files.is_some() {
+                self.followers.record_verification(caller, false);
+            }
+            // The header ends with an optional field, so it comes last.
+            response.splice(..0, files.to_bytes());
+        }
+        Ok(response)
     }
 
-    async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
-        let request = ChunkRequest::decode(&mut Reader::new(request)).map_err(CallFailure::new)?;
-        let chunk = self.maintenance.read(request).await.map_err(CallFailure::new)?;
+    async fn read_snapshot_chunk(&self, caller: NodeId, kind: Kind, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let chunk = if kind == Kind::SnapshotFileRead {
+            let request = FileRequest::from_bytes(request).map_err(CallFailure::new)?;
+            self.maintenance.read_file(request).await
+        } else {
+            let request = ChunkRequest::decode(&mut Reader::new(request)).map_err(CallFailure::new)?;
+            self.maintenance.read(request).await
+        };
+        let chunk = chunk.map_err(CallFailure::new)?;
         self.followers.snapshot_progressed(caller, chunk.len() as u64);
         Ok(chunk)
     }

@@ -57,7 +57,7 @@ fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
     let mark = summary.comparison.mark;
     match summary.comparison.difference(node, &summary.catalog.voters) {
         // The node reported this digest before it was rebuilt.
-        Some(difference) if summary.marked != Some((mark, difference.own)) => None,
+        Some(difference) if summary.marked() != Some((mark, difference.own)) => None,
         Some(_) => Some(format!(
             "the node's data diverged from the majority's before entry {mark}"
         )),

@@ -14,6 +14,10 @@ impl machine::Disks for Handle {
         Box::pin(async move { self.read_snapshot_chunk(index, &file, from).await })
     }
 
+    fn settle_digest(&self) -> Pending<'_, ()> {
+        Box::pin(self.applied_state.settled.reach(self.applied_state.applied.get()))
+    }
+
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
         Box::pin(async move {
             let scanned = self.maintenance.scan().await.map_err(|problem| match problem {

@@ -9,9 +9,11 @@ use machine::{
     TimeMs, WindowReport,
 };
 use parking_lot::{Mutex, RwLock};
+use store::state::Correction;
 
 use super::apply_activity::ApplyActivity;
 use super::cluster_reports::ClusterReports;
+use super::pending_digest::PendingDigest;
 use super::progress::Progress;
 use super::quarantine::truncate_reason;
 use super::rounds::Rounds;
@@ -24,7 +26,7 @@ pub struct AppliedSummary {
     /// Log time of that entry.
     pub time: TimeMs,
     /// The digest after that entry.
-    pub digest: StateDigest,
+    pub digest: PendingDigest,
     /// Metadata about applications, changes and members.
     pub catalog: Arc<Catalog>,
     /// Positions of the named consumers.
@@ -38,7 +40,7 @@ pub struct AppliedSummary {
     /// The digests that the nodes reported for the last mark.
     pub comparison: Arc<Comparison>,
     /// The index of the last mark, and this node's digest before that entry.
-    pub marked: Option<(Index, StateDigest)>,
+    pub marked: Option<(Index, PendingDigest)>,
     /// Log time at which the next timer is due.
     pub timer_next: Option<TimeMs>,
     /// The reason why the node is parked, if it is.
@@ -48,23 +50,29 @@ pub struct AppliedSummary {
 }
 
 impl AppliedSummary {
-    /// Summarizes a state machine that is not parked.
-    pub fn of(machine: &Machine) -> AppliedSummary {
+    /// Summarizes a state machine that is not parked, without its last mark.
+    pub fn of(machine: &Machine, correction: Correction) -> AppliedSummary {
         AppliedSummary {
             applied: machine.applied(),
             time: machine.time(),
-            digest: machine.digest(),
+            digest: PendingDigest::new(machine.digest(), correction),
             catalog: machine.catalog().clone(),
             consumers: machine.consumers().clone(),
             kafka: machine.kafka().clone(),
             tiering: machine.tiering().clone(),
             calls: machine.calls().clone(),
             comparison: machine.comparison().clone(),
-            marked: machine.marked(),
+            marked: None,
             timer_next: machine.timer_next(),
             parked: None,
             failed_at: None,
         }
+    }
+
+    /// Returns the last mark and this node's digest before it, once that digest is known.
+    pub fn marked(&self) -> Option<(Index, StateDigest)> {
+        let (mark, digest) = self.marked.as_ref()?;
+        Some((*mark, digest.get()?))
     }
 
     /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that is not serving
@@ -86,6 +94,12 @@ pub type DuplicateNodes = BTreeMap<NodeId, BTreeSet<String>>;
 #[derive(Debug, Default)]
 pub struct AppliedState {
     summary: RwLock<AppliedSummary>,
+    /// The last known digest, and its index.
+    digest: Mutex<(Index, StateDigest)>,
+    /// Tracks that index.
+    pub settled: Progress,
+    /// Tracks the last index whose digest was not known when it was applied.
+    pub unsettled: Progress,
     /// Rehearsal results that this node has not reported through the log yet.
     rehearsed: Mutex<Vec<WindowReport>>,
     /// Changes for which this node is not ready because the server itself failed while testing the new version, with
@@ -120,6 +134,7 @@ pub struct AppliedState {
 impl AppliedState {
     /// Publishes the state after an apply batch, and wakes waiting tasks.
     pub fn publish(&self, summary: AppliedSummary) {
+        let (applied, digest) = (summary.applied, summary.digest.get());
         let changed = {
             let mut current = self.summary.write();
             let changed = !Arc::ptr_eq(&current.catalog, &summary.catalog)
@@ -128,11 +143,30 @@ impl AppliedState {
             *current = summary;
             changed
         };
-        self.applied.set(self.summary.read().applied);
+        match digest {
+            Some(digest) => self.publish_digest(applied, digest),
+            None => self.unsettled.set(applied),
+        }
+        self.applied.set(applied);
         if changed {
             let count = self.changed.get().next();
             self.changed.set(count);
         }
+    }
+
+    /// Publishes the digest at `index`, unless a later one is known.
+    pub fn publish_digest(&self, index: Index, digest: StateDigest) {
+        let mut known = self.digest.lock();
+        if index >= known.0 {
+            *known = (index, digest);
+        }
+        drop(known);
+        self.settled.advance(index);
+    }
+
+    /// Returns the last known digest, and its index.
+    pub fn digest(&self) -> (Index, StateDigest) {
+        *self.digest.lock()
     }
 
     /// Publishes the append times of Kafka records before the rest of the summary. Retention must not see a record
@@ -246,6 +280,8 @@ impl AppliedState {
     /// Wakes all waiting tasks because the node is stopping.
     pub fn close(&self) {
         self.applied.close();
+        self.settled.close();
+        self.unsettled.close();
         self.prepared.close();
         self.changed.close();
         self.stop.close();

@@ -14,6 +14,15 @@ use super::snapshots::StorageProblem;
 /// A view of all rows, and the index of the last entry that it reflects.
 pub type RowsAsOf = (Index, Arc<dyn View>);
 
+/// The extent to which a scrub verifies the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    /// The checksums of its files. A store without them is verified by its rows.
+    Files,
+    /// Also its rows, against the digest.
+    Rows,
+}
+
 /// A control message for the applier.
 pub enum ApplierMessage {
     /// A checkpoint has completed or failed.
@@ -21,7 +30,7 @@ pub enum ApplierMessage {
     /// Create a snapshot from the next checkpoint.
     Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
     /// Verify all data on disk as of the next checkpoint.
-    Scan(oneshot::Sender<Result<Scanned, StorageProblem>>),
+    Scan(Depth, oneshot::Sender<Result<Scanned, StorageProblem>>),
     /// Return a view of the rows as of the next checkpoint.
     View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
     /// A snapshot or scrub has finished and no longer needs the stream files.
@@ -30,6 +39,8 @@ pub enum ApplierMessage {
     Listing(oneshot::Sender<Result<store::streams::Listing, StorageProblem>>),
     /// Delete a stream's offloaded segments before the offset from the local disk, after the next checkpoint.
     Evict(String, Offset, oneshot::Sender<()>),
+    /// Write a checkpoint if one is due. An idle applier would not notice that.
+    Tick,
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }

@@ -11,12 +11,14 @@ use machine::{
 };
 use parking_lot::RwLock;
 use store::log::Record;
-use store::state::{Checkpoint, State, View, Written};
+use store::state::{Backend, Checkpoint, State, View, Written};
 use store::streams::{Listing, Removal, StreamReader, Streams, SyncJob};
 use tracing::warn;
 
 use super::error::StorageError;
 use super::snapshots::StorageProblem;
+use crate::limits::FILE_SNAPSHOT_LEVEL;
+use crate::state::pending_digest::PendingDigest;
 use crate::state::shared_state::SharedState;
 
 /// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
@@ -68,7 +70,7 @@ pub fn load_members(state: &dyn StateRead) -> Result<Option<MembersRow>, StateEr
     MembersRow::from_bytes(&row.document).map(Some).map_err(unreadable)
 }
 
-/// Loads the checksum of the state machine's internal rows as of the last checkpoint.
+/// Loads the checksum of the state machine's internal rows as of the last checkpoint, without the row of the digest.
 ///
 /// # Errors
 /// Fails on an I/O error.
@@ -81,6 +83,9 @@ pub fn load_sums(state: &dyn StateRead) -> Result<RowSums, StateError> {
             sums.add(SYSTEM_TABLE, key, row);
             true
         })?,
+    }
+    if let Some(position) = state.get(SYSTEM_TABLE, CheckpointMeta::KEY)? {
+        sums.remove(SYSTEM_TABLE, CheckpointMeta::KEY, &position);
     }
     Ok(sums)
 }
@@ -157,12 +162,21 @@ pub struct Plan {
     pub members: Bytes,
     /// The stream segments at that index.
     pub streams: Listing,
+    /// Whether there is no other voter, from which this node could be repaired.
+    pub is_alone: bool,
 }
 
 /// A pending checkpoint write, to be run on a worker thread.
 pub struct Job {
     streams: SyncJob,
     state: Checkpoint,
+    /// The row of the digest. It bypasses the state, like the rows that depend on it, because the digest is not known yet.
+    position: Option<Row>,
+    digest: PendingDigest,
+    members: Vec<u8>,
+    sums: RowSums,
+    /// The backend, if the level allows its conversion.
+    convertible: Option<Arc<dyn Backend>>,
     plan: Option<Plan>,
 }
 
@@ -180,12 +194,22 @@ impl Job {
     ///
     /// # Errors
     /// Fails on an I/O error, after which the node must stop.
-    pub fn write(self) -> Result<Done, StorageError> {
+    pub fn write(mut self) -> Result<Done, StorageError> {
         self.streams.run()?;
-        let written = self.state.write()?;
+        let (digest, mut rows) = (self.digest.resolve()?, Vec::new());
+        if let Some(mut position) = self.position {
+            CheckpointMeta::set_digest(&mut position, digest)?;
+            self.sums.add(SYSTEM_TABLE, CheckpointMeta::KEY, &position);
+            rows.push((SYSTEM_TABLE, Bytes::from_static(CheckpointMeta::KEY), Some(position)));
+        }
+        rows.extend(node_rows(&self.members, &self.sums));
+        if let Some(backend) = self.convertible {
+            backend.convert()?;
+        }
+        let written = self.state.write_with(rows)?;
         Ok(Done {
             written,
-            plan: self.plan,
+            plan: self.plan.map(|plan| Plan { digest, ..plan }),
         })
     }
 }
@@ -211,27 +235,33 @@ pub fn begin(
         state,
         sums,
         failed: None,
+        position: None,
     };
     machine.save(&mut rows);
+    let position = rows.position;
     if let Some(error) = rows.failed {
         return Err(error.into());
     }
     let members = members.map(MembersRow::to_bytes).unwrap_or_default();
-    for (table, key, row) in node_rows(&members, sums) {
-        if let Some(row) = row {
-            state.put(table, &key, row);
-        }
-    }
+    let digest = PendingDigest::new(machine.digest(), state.correction());
+    let convertible = (machine.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL).then(|| state.backend());
     let plan = planned.map(|term| Plan {
         index: machine.applied(),
         term,
-        digest: machine.digest(),
-        members: members.into(),
+        // The job fills in the digest.
+        digest: StateDigest::default(),
+        members: members.clone().into(),
+        is_alone: machine.catalog().voters.len() <= 1,
         streams: streams.listing(),
     });
     Ok(state.freeze().map(|state| Job {
         streams: streams.begin_sync(),
         state,
+        position,
+        digest,
+        members,
+        sums: *sums,
+        convertible,
         plan,
     }))
 }
@@ -256,6 +286,7 @@ struct Rows<'a> {
     state: &'a mut State,
     sums: &'a mut RowSums,
     failed: Option<StateError>,
+    position: Option<Row>,
 }
 
 impl Rows<'_> {
@@ -288,6 +319,10 @@ impl StateRead for Rows<'_> {
 
 impl StateTxn for Rows<'_> {
     fn put(&mut self, table: TableId, key: &[u8], row: Row) {
+        if (table, key) == (SYSTEM_TABLE, CheckpointMeta::KEY) {
+            self.position = Some(row);
+            return;
+        }
         self.subtract_existing(table, key);
         self.sums.add(table, key, &row);
         self.state.put(table, key, row);

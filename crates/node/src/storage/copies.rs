@@ -106,8 +106,11 @@ impl Copies {
             ))
         })?;
         let snapshot_store = self.maintenance.snapshot_store().clone();
-        let found = self.maintenance.work("copy listing", move || snapshot_store.all());
-        let found = found.await.inspect_err(|_| self.end(copy))?;
+        let digest = summary.digest;
+        let found = self.maintenance.work("copy listing", move || {
+            Ok((snapshot_store.all_as_rows()?, digest.resolve()?))
+        });
+        let (found, digest) = found.await.inspect_err(|_| self.end(copy))?;
         let snapshots = found.into_iter().map(|(header, bytes)| CopySnapshot {
             index: header.index,
             digest: header.digest,
@@ -120,7 +123,7 @@ impl Copies {
             first: self.log.first(),
             last,
             applied: summary.applied,
-            digest: summary.digest,
+            digest,
             snapshot_format: SNAPSHOT.number,
             snapshots: snapshots.collect(),
         })

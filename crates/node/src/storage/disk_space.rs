@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::log::codec::Codec;
-use machine::{Body, Entry, SubmitError};
+use machine::{Body, Entry, Request, RequestsBy, SubmitError};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -29,7 +29,22 @@ pub enum Purpose {
 impl Purpose {
     /// Classifies an entry of `bytes` bytes. A large entry may never use the reserve.
     pub fn of(body: &Body, bytes: usize) -> Purpose {
-        if bytes <= RESERVE_ENTRY_BYTES_MAX && body.may_use_reserve() {
+        if let Body::Requests(requests) | Body::RequestsBy(RequestsBy(requests)) = body {
+            return Purpose::of_requests(requests);
+        }
+        // A client needs a session to delete documents.
+        if bytes <= RESERVE_ENTRY_BYTES_MAX && (body.may_use_reserve() || matches!(body.bare(), Body::OpenSession)) {
+            Purpose::MayUseReserve
+        } else {
+            Purpose::Normal
+        }
+    }
+
+    /// Classifies commands. Only the deletion of documents is known to free space.
+    pub fn of_requests(requests: &[Request]) -> Purpose {
+        let deletes =
+            |request: &Request| request.payload.len() <= RESERVE_ENTRY_BYTES_MAX && request.only_deletes_documents();
+        if !requests.is_empty() && requests.iter().all(deletes) {
             Purpose::MayUseReserve
         } else {
             Purpose::Normal
@@ -53,6 +68,8 @@ pub struct DiskSpace(Arc<Shared>);
 struct Shared {
     reserve: u64,
     free: AtomicU64,
+    /// The space that is held back for compactions, in addition to the reserve.
+    headroom: AtomicU64,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
     quorum: Mutex<Option<(Space, String)>>,
     /// The free space below which this node, as a follower, rejects ordinary entries.
@@ -67,38 +84,58 @@ impl DiskSpace {
             reserve,
             free: AtomicU64::new(u64::MAX),
             quorum: Mutex::default(),
+            headroom: AtomicU64::new(0),
             floor: AtomicU64::new(reserve / 2),
         }))
     }
 
     /// Records the free space, and logs when it crosses the reserve.
     pub fn record(&self, free: u64) {
-        let before = self.0.free.swap(free, Ordering::Relaxed);
-        let reserve = self.0.reserve;
-        if before >= reserve && free < reserve {
+        self.record_with_working_space(free, 0);
+    }
+
+    /// Like [`DiskSpace::record`], and holds back `working` bytes for background jobs. Half of the reserve counts towards them.
+    pub fn record_with_working_space(&self, free: u64, working: u64) {
+        let was_low = self.is_low();
+        self.0.free.store(free, Ordering::Relaxed);
+        self.0
+            .headroom
+            .store(working.saturating_sub(self.0.reserve / 2), Ordering::Relaxed);
+        let reserve = self.reserved();
+        if !was_low && free < reserve {
             warn!(
                 free,
                 reserve, "the disk is almost full: rejecting writes until space is available"
             );
         }
-        if before < reserve && free >= reserve {
+        if was_low && free >= reserve {
             info!(free, reserve, "disk space is available again: accepting writes");
         }
     }
 
+    /// Returns the free space below which ordinary writes are rejected.
+    pub fn reserved(&self) -> u64 {
+        self.0.reserve.saturating_add(self.0.headroom.load(Ordering::Relaxed))
+    }
+
+    /// Returns the number of bytes that a snapshot may write.
+    pub fn snapshot_budget(&self) -> u64 {
+        store::state::write_budget(self.free(), self.0.reserve, true)
+    }
+
     /// Returns whether the free space is below the reserve.
     pub fn is_low(&self) -> bool {
-        self.free() < self.0.reserve
+        self.free() < self.reserved()
     }
 
     /// Returns the free space that is not reserved.
     pub fn above_reserve(&self) -> u64 {
-        self.free().saturating_sub(self.0.reserve)
+        self.free().saturating_sub(self.reserved())
     }
 
     /// Returns the reason why this node would reject writes as the leader, if there is one.
     pub fn shortage(&self) -> Option<String> {
-        let (free, reserve) = (self.free(), self.0.reserve);
+        let (free, reserve) = (self.free(), self.reserved());
         (free < reserve).then(|| {
             format!(
                 "{free} bytes are free on its disk, and {reserve} are reserved: free some disk space, and it resumes \
@@ -112,7 +149,7 @@ impl DiskSpace {
     /// # Errors
     /// Returns [`SubmitError::DiskFull`], with advice for the client.
     pub fn check(&self, purpose: Purpose) -> Result<(), SubmitError> {
-        let (free, reserve) = (self.free(), self.0.reserve);
+        let (free, reserve) = (self.free(), self.reserved());
         match purpose {
             Purpose::Normal if free < reserve => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
@@ -151,7 +188,7 @@ impl DiskSpace {
     pub fn space(&self) -> Space {
         match self.free() {
             free if free < self.hard_minimum() / 2 => Space::Exhausted,
-            free if free < self.0.reserve => Space::Reserve,
+            free if free < self.reserved() => Space::Reserve,
             _ => Space::Ample,
         }
     }
@@ -165,7 +202,7 @@ impl DiskSpace {
             // The leader admits no further ordinary entries, so the amount is bounded.
             Some(report) if report.needs_reserve => self.hard_minimum() / 2,
             Some(report) if report.bytes_until_freed.is_some_and(fits) => reserve / 4,
-            Some(_) | None => reserve / 2,
+            Some(_) | None => self.reserved() - reserve.div_ceil(2),
         };
         self.0.floor.store(floor, Ordering::Relaxed);
     }

@@ -1,8 +1,8 @@
 //! Background maintenance of a node: creating snapshots, running integrity scans, and fetching snapshots from other
 //! nodes.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,14 +12,15 @@ use environment::{Environment, Instant};
 use machine::{ClusterId, Index, NodeId, Offset, ReadError, Scanned, Stop};
 use parking_lot::Mutex;
 use store::snapshot::Header;
+use store::state::{Backend, Usage};
 use tracing::{info, warn};
 
-use super::applier_message::{ApplierMessage, RowsAsOf};
+use super::applier_message::{ApplierMessage, Depth, RowsAsOf};
 use super::error::{STOPPING, StorageError};
 use super::history::{self, TermHistory};
-use super::repair::{RepairError, Source, sync_incoming};
+use super::repair::{INCOMING, RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
-use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
+use super::snapshots::{ChunkRequest, FileRequest, SnapshotStore, StorageProblem};
 use crate::limits::{self, REBUILD_RETRY, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::peer::Peers;
 use crate::peer::frames::Hello;
@@ -70,6 +71,9 @@ struct Shared {
     applied_state: Arc<AppliedState>,
     applier: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
+    /// Whether the rows of a converted or received state have been verified since the node started.
+    has_verified_files: AtomicBool,
+    backend: Weak<dyn Backend>,
     terms: TermHistory,
     /// Held while a snapshot is provided for a download, so that a retry waits for the creation that is already running.
     providing: environment::channel::Mutex<()>,
@@ -115,15 +119,17 @@ impl Drop for DownloadRequest<'_> {
 
 impl Maintenance {
     pub(crate) fn new(
-        environment: &Environment,
         peers: &Peers,
+        backend: &Arc<dyn Backend>,
         retained: ReplayRetention,
         lifecycle: &Lifecycle,
         applied_state: &Arc<AppliedState>,
         applier: mpsc::UnboundedSender<ApplierMessage>,
     ) -> Maintenance {
         Maintenance(Arc::new(Shared {
-            environment: environment.clone(),
+            environment: peers.environment().clone(),
+            backend: Arc::downgrade(backend),
+            has_verified_files: AtomicBool::new(false),
             cluster: peers.cluster(),
             node: peers.node(),
             snapshot_store: retained.snapshot_store().clone(),
@@ -147,6 +153,36 @@ impl Maintenance {
     /// Returns whether a snapshot is being downloaded.
     pub(crate) fn is_fetching(&self) -> bool {
         self.0.fetching.load(Ordering::Acquire)
+    }
+
+    /// Returns the backend, unless the node has stopped.
+    pub(crate) fn backend(&self) -> Option<Arc<dyn Backend>> {
+        self.0.backend.upgrade()
+    }
+
+    /// Returns the disk usage of the state, if it consists of immutable files.
+    pub(crate) fn usage(&self) -> Option<Usage> {
+        self.backend()?.usage().ok()?
+    }
+
+    /// Returns whether the state consists of files whose rows this process has not compared with the digest.
+    pub(crate) fn has_unverified_files(&self) -> bool {
+        !self.0.has_verified_files.load(Ordering::Relaxed) && self.usage().is_some()
+    }
+
+    /// Lets an idle applier write a checkpoint that has become due.
+    pub(crate) fn wake_applier(&self) {
+        self.0.applier.send(ApplierMessage::Tick).ok();
+    }
+
+    /// Deletes the files of a failed download, unless another is in progress. Blocks.
+    pub(crate) fn discard_download(&self) {
+        let (disk, incoming) = (&self.0.environment.disk, self.0.lifecycle.data().join(INCOMING));
+        if disk.exists(&incoming).unwrap_or(false) && !self.0.fetching.swap(true, Ordering::AcqRel) {
+            // The next call tries again.
+            disk.remove_dir_all(&incoming).ok();
+            self.0.fetching.store(false, Ordering::Release);
+        }
     }
 
     pub(crate) fn terms(&self) -> &TermHistory {
@@ -273,7 +309,11 @@ impl Maintenance {
     /// # Errors
     /// See [`StorageProblem`]. Corruption also stops the node.
     pub async fn scan(&self) -> Result<Scanned, StorageProblem> {
-        let scanned = self.scan_all().await;
+        self.scan_to(Depth::Rows).await
+    }
+
+    pub(crate) async fn scan_to(&self, depth: Depth) -> Result<Scanned, StorageProblem> {
+        let scanned = self.scan_all(depth).await;
         match &scanned {
             Ok(_) => self.0.counts.scans.increment(),
             Err(_) => self.0.counts.scans_failed.increment(),
@@ -281,8 +321,10 @@ impl Maintenance {
         scanned
     }
 
-    async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
-        let scanned = self.ask_applier(ApplierMessage::Scan).await?;
+    async fn scan_all(&self, depth: Depth) -> Result<Scanned, StorageProblem> {
+        let verifies_files = depth == Depth::Rows && self.usage().is_some();
+        let scanned = self.ask_applier(|done| ApplierMessage::Scan(depth, done)).await?;
+        self.0.has_verified_files.fetch_or(verifies_files, Ordering::Relaxed);
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
             warn!(
@@ -300,7 +342,7 @@ impl Maintenance {
     /// Sends a request to the applier and waits for the result. Reports any corruption that the applier finds.
     async fn ask_applier<T>(
         &self,
-        request: fn(oneshot::Sender<Result<T, StorageProblem>>) -> ApplierMessage,
+        request: impl FnOnce(oneshot::Sender<Result<T, StorageProblem>>) -> ApplierMessage,
     ) -> Result<T, StorageProblem> {
         let stopping = || StorageProblem::Failed(STOPPING.to_owned());
         let (done, wait) = oneshot::channel();
@@ -327,6 +369,14 @@ impl Maintenance {
         let _request = self.download_request();
         let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot read", move || snapshot_store.read(&request)).await
+    }
+
+    /// Like [`Maintenance::read`], for a file of a file snapshot.
+    pub(crate) async fn read_file(&self, request: FileRequest) -> Result<Vec<u8>, StorageError> {
+        let _request = self.download_request();
+        let snapshot_store = self.0.snapshot_store.clone();
+        self.work("snapshot read", move || snapshot_store.read_file(request))
+            .await
     }
 
     /// Like [`Maintenance::read`], but for a client, to which any failure means that the snapshot is gone.
@@ -384,6 +434,7 @@ impl Maintenance {
             Ok(header) if header.index <= shared.applied_state.summary().applied => {
                 info!(index = %header.index, "the fetched snapshot is no longer needed");
                 shared.fetching.store(false, Ordering::Release);
+                self.discard_download();
             }
             Ok(header) => shared.lifecycle.install(header.index),
             Err(RepairError::Conflict(reason)) => shared.lifecycle.conflict(&reason),

@@ -26,7 +26,7 @@ use crate::backup::{self, Bucket};
 use crate::calls::executor::Executor;
 use crate::health::disk_probe;
 use crate::health::watchdog::Watchdog;
-use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub, snapshots};
+use crate::maintenance::{digest_comparison, digest_reads, disk_monitor, local_metadata, scrub, snapshots};
 use crate::members::admission::MembershipReconciler;
 use crate::members::clock_task::ClockPoller;
 use crate::members::former_ids;
@@ -118,6 +118,9 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     spawn_worker(node, "former ids", |node| {
         former_ids::run(watch(node), node.clone(), lifecycle(node))
     });
+    spawn_worker(node, "digest reads", |node| {
+        digest_reads::run(watch(node), lifecycle(node))
+    });
 }
 
 fn start_health_tasks(node: &Arc<Handle>) {
@@ -163,6 +166,7 @@ fn start_reporting_tasks(
     spawn(node, "stages", |node| stages::run(watch(node), node.node));
     spawn(node, "clocks", |node| {
         let poller = ClockPoller {
+            followers: node.followers.clone(),
             vitals: node.vitals.clone(),
             watch: watch(node),
             group: node.group.clone(),

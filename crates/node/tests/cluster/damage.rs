@@ -10,7 +10,7 @@ use crate::simulation::simulate;
 use crate::world::{World, stop, total};
 
 /// Returns every file under `directory` whose path contains `part`, largest first.
-fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
+pub fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
@@ -25,7 +25,7 @@ fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
 }
 
 /// Flips a bit in the middle of the file's contents, ignoring trailing zeros.
-fn flip(path: &Path) {
+pub fn flip(path: &Path) {
     let mut bytes = std::fs::read(path).expect("it can be read");
     let used = bytes.iter().rposition(|byte| *byte != 0).expect("it is not empty") + 1;
     bytes[used / 2] ^= 1;

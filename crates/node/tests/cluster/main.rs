@@ -1,6 +1,6 @@
 //! Tests of complete nodes in one process. They cover members that join, leave, diverge, lag, and lose data.
 //!
-//! The clock, the scheduler and the network are simulated. So is the disk, unless a test needs real files or fjall.
+//! The clock, the scheduler and the network are simulated. So is the disk, unless a test needs real files or the storage engine.
 
 mod collection;
 mod connections;
@@ -8,6 +8,7 @@ mod copy;
 mod damage;
 mod every_file;
 mod expiry;
+mod file_snapshots;
 mod forwarding;
 mod founding;
 mod full_disk;

@@ -219,6 +219,7 @@ fn poison_entry_is_skipped_everywhere_and_in_replay() {
         let again = skip(&world, &all, entry).await;
         assert_eq!(again, decided);
 
+        a.cluster.settle_digest().await;
         let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
         futures::join!(stop(a), stop(b), stop(c));
         // Replay also skips the entry, although its code would not crash on it.

@@ -101,6 +101,7 @@ fn replay_matches_production_and_writes_nothing() {
         let world = World::new().on_disk();
         let (a, mark) = node_with_history(&world).await;
         assert_eq!(open(&world, "a").err(), Some(Error::InUse(world.data("a"))));
+        a.cluster.settle_digest().await;
         let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
         a.node.shutdown().await;
         let before = files(&world.data("a"));

@@ -21,7 +21,7 @@ use node::{Config, ExitReason, MaintenanceOptions, Node, StartError};
 use sdk::{Application, Command, Context, Migration, Refusal, Reply};
 use sim_world::JournalBackend;
 use store::log::LogOptions;
-use store::state::{self, Backend, FjallBackend, FjallOptions};
+use store::state::{self, Backend, DiskBackend, DiskOptions};
 use tempfile::TempDir;
 
 use crate::simulation::HOST;
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// Stores the data in real files, and the state in fjall. Time stays simulated.
+    /// Stores the data in real files, and the state in the storage engine. Time stays simulated.
     pub fn on_disk(mut self) -> World {
         self.directory = Some(tempfile::tempdir().expect("a directory"));
         self.environment.disk = Arc::new(real::RealDisk);
@@ -171,7 +171,7 @@ impl World {
         let simulated = self.directory.is_none().then(|| self.environment.disk.clone());
         move |directory: &Path| match &simulated {
             Some(disk) => Ok(Arc::new(JournalBackend::open(disk, directory)?) as Arc<dyn Backend>),
-            None => Ok(Arc::new(FjallBackend::open(directory, FjallOptions::default())?) as Arc<dyn Backend>),
+            None => Ok(Arc::new(DiskBackend::open(directory, DiskOptions::default())?) as Arc<dyn Backend>),
         }
     }
 
@@ -497,6 +497,7 @@ impl World {
                     .iter()
                     .eq(voters.map(|voter| &voter.node))
                 && status.applied >= goal
+                && status.digest_index == status.applied
                 && status.applied == members[0].cluster.status().applied
         };
         let has_settled = self.poll(|| members.iter().all(is_settled)).await;

@@ -13,7 +13,7 @@ use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
 use node::{ExitReason, Node, StartError};
 use store::log::LogOptions;
-use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
+use store::state::{Backend, DiskBackend, DiskOptions, StateOptions};
 use store::streams::StreamOptions;
 
 use super::config::{Address, Config, MemoryBudget, Options};
@@ -183,12 +183,13 @@ pub type OpenState = Arc<dyn Fn(&Path) -> Result<Arc<dyn Backend>, store::state:
 /// Returns the default state store, which is on disk.
 #[must_use]
 pub fn real_state(config: &Config) -> OpenState {
-    let fjall = FjallOptions {
+    let options = DiskOptions {
+        reserve_bytes: config.limits.disk_reserve_bytes,
         cache_bytes: block_cache_bytes(config),
-        ..FjallOptions::default()
+        ..DiskOptions::default()
     };
     Arc::new(move |directory| {
-        let backend = FjallBackend::open(directory, fjall)?;
+        let backend = DiskBackend::open(directory, options)?;
         Ok(Arc::new(backend) as Arc<dyn Backend>)
     })
 }

@@ -143,6 +143,7 @@ impl Watch {
             let what = format!("node {number} went back from entry {} to {applied}", before.applied);
             return Err(("applied in order", what));
         }
+        let applied = status.digest_index;
         let (digest, first) = *self.digests.entry(applied).or_insert((status.digest, number));
         if digest != status.digest {
             let what = format!("nodes {first} and {number} have different digests at entry {applied}");

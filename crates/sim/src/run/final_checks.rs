@@ -76,7 +76,9 @@ impl Run {
         let Some(first) = seen.first() else { return false };
         first.applied >= self.committed(founder)
             && seen.iter().all(|status| {
-                status.parked.is_none() && (status.applied, status.digest) == (first.applied, first.digest)
+                status.parked.is_none()
+                    && (status.applied, status.digest) == (first.applied, first.digest)
+                    && status.digest_index == status.applied
             })
     }
 

@@ -54,7 +54,7 @@ impl Run {
                 return None;
             }
             let expected = NodeState {
-                applied: status.applied,
+                applied: status.digest_index,
                 digest: status.digest,
                 catalog,
             };

@@ -87,7 +87,18 @@ pub fn pack<'a>(time: TimeMs, requests: impl Iterator<Item = &'a PackedRequests>
     out
 }
 
+/// An upper bound of the size of a mark, which has no contents but may name its caller.
+const MARK_BYTES_MAX: usize = 4096;
+
 impl Entry {
+    /// Returns whether an encoded entry is a mark. It decodes no commands.
+    #[must_use]
+    pub fn is_mark(payload: &[u8]) -> bool {
+        matches!(Head::read(&mut Reader::new(payload)), Ok(None))
+            && payload.len() <= MARK_BYTES_MAX
+            && Entry::from_bytes(payload).is_ok_and(|entry| matches!(entry.body.bare(), crate::Body::MarkDigest))
+    }
+
     /// Returns the kind number of an encoded entry, as listed in [`Body`](crate::Body), or `None` if the number cannot
     /// be decoded.
     #[must_use]

@@ -33,8 +33,10 @@ pub fn copy_for_replay<'a>(
             SnapshotCopy::begin(bucket.environment(), directory, owner, plan.snapshot.index).map_err(failed)?;
         let key = plan.snapshot.key(plan.history);
         bucket.read(&key, |chunk| snapshot.put(&chunk).map_err(failed)).await?;
-        let snapshot_bytes = snapshot.bytes();
+        let (mut snapshot_bytes, path) = (snapshot.bytes(), snapshot.path());
         let mut log = snapshot.end().await.map_err(failed)?;
+        let opened = store::snapshot::Reader::open(&*bucket.environment().disk, &path)?;
+        snapshot_bytes += super::download::state_files(bucket, plan.history, plan.snapshot, &opened, &path).await?;
 
         // The decision to skip an entry follows that entry, so the copy continues to the last page that may have one.
         let decisions = plan.chain.iter().filter(|page| page.affects_earlier);

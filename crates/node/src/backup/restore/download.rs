@@ -5,6 +5,7 @@ use std::path::Path;
 
 use futures::{StreamExt, TryStreamExt};
 use store::snapshot::{Header, Reader, SegmentExtent};
+use store::state::files::{self, StateFile};
 use store::streams;
 
 use crate::backup::names::SegmentName;
@@ -12,7 +13,7 @@ use crate::backup::{Bucket, Error, History, SnapshotName};
 
 const CONCURRENT_DOWNLOADS: usize = 4;
 
-/// Downloads a snapshot's file to `path`, and opens it. The rows are verified when they are read.
+/// Downloads a snapshot to `path`, with its state files, and opens it. The rows are verified when they are read.
 pub(super) async fn snapshot(
     bucket: &Bucket,
     history: History,
@@ -26,7 +27,50 @@ pub(super) async fn snapshot(
     if (header.cluster, header.index, header.term) != (history.cluster, name.index, name.term) {
         return Err(Error::damaged(&key, "its header does not match its name"));
     }
+    state_files(bucket, history, name, &reader, path).await?;
     Ok(reader)
+}
+
+/// Downloads and verifies the files of the snapshot at `path`, if it has any. Returns their size.
+pub(super) async fn state_files(
+    bucket: &Bucket,
+    history: History,
+    name: SnapshotName,
+    reader: &Reader,
+    path: &Path,
+) -> Result<u64, Error> {
+    let Some(list) = reader.files() else {
+        return Ok(0);
+    };
+    let stored = bucket.manifest(history, name).await?.segments.into_iter();
+    let stored: BTreeMap<_, _> = stored.map(|it| (it.contents(), it)).collect();
+    let directory = list.directory(path);
+    files::assemble(&directory, &[])?;
+    let download = |file: StateFile| {
+        let (object, path) = (
+            stored.get(&SegmentName::of_state_file(&file, name).contents()),
+            directory.join(&file.name),
+        );
+        async move {
+            let key = object
+                .ok_or_else(|| Error::damaged(&name.manifest_key(history), "it omits a state file"))?
+                .key(history);
+            bucket.download(&key, &path).await?;
+            file.verify(&path).map_err(|error| match error.kind() {
+                std::io::ErrorKind::InvalidData => {
+                    Error::damaged(&key, "it does not match the checksum in its snapshot")
+                }
+                _ => error.into(),
+            })
+        }
+    };
+    futures::stream::iter(list.files.clone())
+        .map(download)
+        .buffered(CONCURRENT_DOWNLOADS)
+        .try_collect::<()>()
+        .await?;
+    store::durable::sync_tree(&*bucket.environment().disk, &directory)?;
+    Ok(list.bytes())
 }
 
 /// Returns the object of each segment in `header`.
@@ -37,7 +81,7 @@ pub(super) async fn segment_names(
     header: &Header,
 ) -> Result<Vec<(SegmentName, SegmentExtent)>, Error> {
     let stored = bucket.manifest(history, snapshot).await?.segments.into_iter();
-    let mut stored: BTreeMap<_, _> = stored.map(|it| ((it.stream.clone(), it.base, it.digest), it)).collect();
+    let mut stored: BTreeMap<_, _> = stored.map(|it| (it.contents(), it)).collect();
     let mut names = Vec::new();
     for (stream, extent) in &header.streams {
         for segment in &extent.segments {

@@ -82,8 +82,14 @@ fn restore_boxed<'a>(
         let reader = download::snapshot(bucket, history, snapshot, &file).await?;
         download::segments(bucket, history, snapshot, reader.header(), &streams).await?;
         (request.on_progress)("loading the snapshot".to_owned());
+        if let Some(files) = reader.files() {
+            files.install(&file, &data.join("state"), store::state::files::Origin::Link)?;
+            environment.disk.remove_dir_all(&files.directory(&file))?;
+        }
         let backend = backend(&data.join("state"))?;
-        refounding::load_rows(&*backend, reader)?;
+        if reader.files().is_none() {
+            refounding::load_rows(&*backend, reader)?;
+        }
         environment.disk.remove_file(&file)?;
 
         let reached = roll_forward::run(bucket, &request, backend.clone(), &streams, later.skips()).await?;

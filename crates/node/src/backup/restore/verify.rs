@@ -34,7 +34,9 @@ pub fn verify<'a>(
 ) -> BoxFuture<'a, Result<Verified, Error>> {
     Box::pin(async move {
         let (history, mut verified) = (inventory.history, Verified::default());
-        let (path, mut seen) = (scratch.join("object"), BTreeSet::new());
+        let downloads = scratch.join("downloads");
+        bucket.environment().disk.create_dir_all(&downloads)?;
+        let (path, mut seen) = (downloads.join("object"), BTreeSet::new());
         for name in &inventory.snapshots {
             let result = verify_snapshot(bucket, history, *name, &path, &mut seen, &mut verified).await;
             // Retention may have deleted the snapshot since it was listed.
@@ -96,11 +98,14 @@ async fn verify_snapshot(
 ) -> Result<(), Error> {
     let disk = &bucket.environment().disk;
     let clear = || {
-        if disk.exists(path)? {
-            disk.remove_file(path)
-        } else {
-            Ok(())
-        }
+        let entries = path.parent().map_or(Ok(Vec::new()), |scratch| disk.list(scratch))?;
+        entries.iter().try_for_each(|it| {
+            if it.is_dir {
+                disk.remove_dir_all(&it.path)
+            } else {
+                disk.remove_file(&it.path)
+            }
+        })
     };
     clear()?;
     let reader = download::snapshot(bucket, history, name, path).await?;

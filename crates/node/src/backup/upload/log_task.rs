@@ -216,10 +216,11 @@ impl LogTask {
                 continue;
             };
             let records = self.read(tail.next(), summary.applied).await?;
-            let (applied, digest) = (summary.applied, summary.digest);
+            let (applied, digest) = (summary.applied, summary.digest.clone());
             let encode = move || {
                 Ok(Page::of(records, previous_term).map(|mut page| {
-                    page.digest = (page.name.last == applied).then_some(digest);
+                    // The log must reach the backup even if the state cannot be read.
+                    page.digest = (page.name.last == applied).then(|| digest.resolve().ok()).flatten();
                     (page.name, page.encode(history.cluster))
                 }))
             };

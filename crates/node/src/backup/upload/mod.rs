@@ -7,6 +7,7 @@ mod log_task;
 mod progress;
 mod retention;
 mod snapshot_task;
+mod state_files;
 
 use std::sync::Arc;
 use std::time::Duration;

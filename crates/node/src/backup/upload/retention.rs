@@ -46,10 +46,15 @@ impl Uploader {
         // Log time follows a majority of the clocks, so one wrong clock cannot expire the backup.
         let window_ms = u64::try_from(self.options.retention.as_millis()).unwrap_or(u64::MAX);
         let window_start = TimeMs(self.watch.state.time().0.saturating_sub(window_ms));
-        let base = base(&self.bucket.snapshots(history).await?, window_start);
+        let snapshots = self.bucket.snapshots(history).await?;
+        let base = base(&snapshots, window_start);
         let Some(base) = base.filter(|base| Some(*base) != *collected) else {
             return Ok(());
         };
+        let base = self
+            .second_base(history, &snapshots)
+            .await?
+            .map_or(base, |second| second.min(base));
         self.delete_before(history, base.index).await?;
         for earlier in self.bucket.histories(history.cluster).await? {
             if earlier.epoch.number < history.epoch.number && self.last_time(earlier).await? <= window_start {
@@ -58,6 +63,31 @@ impl Uploader {
         }
         *collected = Some(base);
         Ok(())
+    }
+
+    /// Returns the newest snapshot that shares no state file with the newest of all, or else the oldest. A row snapshot needs none.
+    async fn second_base(&self, history: History, snapshots: &[SnapshotName]) -> Result<Option<SnapshotName>, Error> {
+        let Some((newest, older)) = snapshots.split_last() else {
+            return Ok(None);
+        };
+        let objects = self.bucket.manifest(history, *newest).await?.segments.into_iter();
+        let files: BTreeSet<_> = objects.filter(|object| object.is_state_file()).collect();
+        if files.is_empty() {
+            return Ok(None);
+        }
+        for snapshot in older.iter().rev() {
+            if !self
+                .bucket
+                .manifest(history, *snapshot)
+                .await?
+                .segments
+                .iter()
+                .any(|object| files.contains(object))
+            {
+                return Ok(Some(*snapshot));
+            }
+        }
+        Ok(older.first().copied())
     }
 
     async fn last_time(&self, history: History) -> Result<TimeMs, Error> {

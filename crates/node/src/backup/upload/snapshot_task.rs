@@ -12,6 +12,8 @@ use store::snapshot::{Header, SegmentExtent};
 use store::streams;
 use tracing::info;
 
+use crate::storage::snapshots::FileSnapshot;
+
 use super::coverage::Coverage;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::names::SegmentName;
@@ -24,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The uploaded segments that a new snapshot can refer to, by stream, base offset and digest.
-type Reusable = BTreeMap<(String, Offset, u128), SegmentName>;
+pub(super) type Reusable = BTreeMap<(String, Offset, u128), SegmentName>;
 
 pub(super) async fn run(uploader: Uploader) {
     let (mut delay, mut last_bytes, mut due_at) = (POLL_INTERVAL, 0, None);
@@ -67,10 +69,12 @@ impl Uploader {
     /// Uploads a snapshot at `at_least` or later. Returns the size of its file and of each stream's last segment.
     async fn upload_snapshot(&self, coverage: &Coverage, at_least: Index) -> Result<u64, Error> {
         let history = coverage.history;
-        let previous = self.bucket.snapshots(history).await?.pop();
+        let mut stored = self.bucket.snapshots(history).await?;
+        let previous = stored.pop();
         let reusable = self.reusable_segments(history, previous).await?;
         let held_segments = self.maintenance.hold_segments().await?;
-        let header = self.intact_snapshot(at_least).await?;
+        let (header, files) = self.intact_snapshot(at_least).await?;
+        let donor = stored.pop().filter(|_| files.is_some());
         let summary = self.watch.state.summary();
         if History::of(&summary.catalog) != history {
             return Ok(0);
@@ -82,9 +86,15 @@ impl Uploader {
             upload: self.watch.environment.chance.next_u64(),
         };
         let name = previous.map_or(name, |previous| name.superseding(previous));
-        let path = self.maintenance.snapshot_store().directory().path(header.index);
-        let mut unshared_bytes = self.upload_file(&name.key(history), path, None).await?;
         let mut manifest = Manifest::default();
+        let mut unshared_bytes = if let Some(files) = files {
+            let reusable = self.reusable_files(history, donor, &reusable).await?;
+            manifest.segments = self.upload_state(history, name, &files, &reusable).await?;
+            files.list.bytes()
+        } else {
+            let path = self.maintenance.snapshot_store().directory().path(header.index);
+            self.upload_file(&name.key(history), path, None).await?
+        };
         for (stream, extent) in &header.streams {
             for segment in &extent.segments {
                 let stored = match reusable.get(&(stream.clone(), segment.base, segment.digest)) {
@@ -101,7 +111,8 @@ impl Uploader {
         while is_log_behind() && self.progress.lock().is_uploader {
             self.watch.environment.sleep(POLL_INTERVAL).await;
         }
-        let expired = match previous {
+        // Retention deletes older snapshots first.
+        let expired = match donor.or(previous) {
             Some(previous) => !self.bucket.snapshots(history).await?.contains(&previous),
             None => false,
         };
@@ -115,9 +126,13 @@ impl Uploader {
         Ok(unshared_bytes)
     }
 
-    /// Returns the segments of the newest manifest that still exist, and are encrypted with the current key. Retention
+    /// Returns the segments of a manifest that still exist, and are encrypted with the current key. Retention
     /// may delete any other segment at any time, so its existence alone is no reason to refer to it.
-    async fn reusable_segments(&self, history: History, newest: Option<SnapshotName>) -> Result<Reusable, Error> {
+    pub(super) async fn reusable_segments(
+        &self,
+        history: History,
+        newest: Option<SnapshotName>,
+    ) -> Result<Reusable, Error> {
         let Some(newest) = newest else {
             return Ok(Reusable::new());
         };
@@ -138,18 +153,32 @@ impl Uploader {
             }
         }
         segments.retain(|segment| !outdated.contains(&segment.upload));
-        let entry = |segment: SegmentName| ((segment.stream.clone(), segment.base, segment.digest), segment);
+        let entry = |segment: SegmentName| (segment.contents(), segment);
         Ok(segments.into_iter().map(entry).collect())
     }
 
-    async fn intact_snapshot(&self, at_least: Index) -> Result<Arc<Header>, StorageError> {
+    /// Returns a snapshot whose rows match its digest, with its files if it has any.
+    async fn intact_snapshot(&self, at_least: Index) -> Result<(Arc<Header>, Option<Arc<FileSnapshot>>), StorageError> {
         let header = self.maintenance.snapshot(at_least).await?;
-        let (snapshot_store, index) = (self.maintenance.snapshot_store().clone(), header.index);
-        let check = move || Ok(snapshot_store.directory().check(index).is_ok());
-        if self.maintenance.work("backup check", check).await? {
-            return Ok(header);
+        if let Ok(files) = self.check_snapshot(header.index).await {
+            return Ok((header, files));
         }
-        self.maintenance.create().await
+        // The snapshot may share the damage with the state.
+        if self.maintenance.usage().is_some() {
+            self.maintenance.scan().await?;
+        }
+        let header = self.maintenance.create().await?;
+        let files = self.check_snapshot(header.index).await?;
+        Ok((header, files))
+    }
+
+    async fn check_snapshot(&self, index: Index) -> Result<Option<Arc<FileSnapshot>>, StorageError> {
+        let snapshot_store = self.maintenance.snapshot_store().clone();
+        let files = snapshot_store.files(index);
+        self.maintenance
+            .work("backup check", move || Ok(snapshot_store.directory().check(index)?))
+            .await?;
+        Ok(files)
     }
 
     async fn upload_segment(
@@ -183,7 +212,7 @@ impl Uploader {
     }
 
     /// Uploads the first `bytes` bytes of a file, or all of it. Returns the size of the object.
-    async fn upload_file(&self, key: &str, path: PathBuf, bytes: Option<u64>) -> Result<u64, Error> {
+    pub(super) async fn upload_file(&self, key: &str, path: PathBuf, bytes: Option<u64>) -> Result<u64, Error> {
         let disk = self.watch.environment.disk.clone();
         let open = move || {
             let opened = disk

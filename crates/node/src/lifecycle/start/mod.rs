@@ -99,7 +99,7 @@ async fn start_in(
     let (identity, lifecycle, stores) = (opened.identity, opened.lifecycle, opened.stores);
 
     let applied_state = Arc::new(AppliedState::default());
-    applied_state.publish(AppliedSummary::of(&stores.shared.machine));
+    applied_state.publish(AppliedSummary::of(&stores.shared.machine, Default::default()));
     applied_state.set_paused(pause::is_marked(&*environment.disk, &config.data).map_err(StartError::store)?);
     let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
     let peers = Peers::new(
@@ -246,6 +246,7 @@ async fn start_applying(
         members,
         quarantine: Quarantine::read(lifecycle, applied).map_err(|error| StartError::Store(unusable(&error)))?,
         park_reason: None,
+        marked: None,
         metrics: peers.metrics().clone(),
         checkpoint_after: checkpoint_after(peers.node(), config.buffers.checkpoint_bytes),
         dirty_bytes_max: config.buffers.checkpoint_bytes * DIRTY_CHECKPOINTS_MAX,
@@ -254,7 +255,8 @@ async fn start_applying(
         applied_bytes: applied_bytes.clone(),
     };
     let (sender, receiver) = mpsc::unbounded_channel();
-    let maintenance = Maintenance::new(environment, peers, retained, lifecycle, applied_state, sender.clone());
+    let backend = shared.read().state.backend();
+    let maintenance = Maintenance::new(peers, &backend, retained, lifecycle, applied_state, sender.clone());
     run_applier(environment, applier, sender.clone(), receiver, lifecycle);
     Ok(Applying {
         applier_sender: sender,

@@ -361,6 +361,7 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
     if log.purged().is_some_and(|(purged, _)| !helps(purged)) {
         first_snapshot(&shared, &streams, log, &snapshot_store)?;
     }
+    snapshot_store.set_reserve(config.maintenance.disk_reserve_bytes);
     // Retention must be set up before the Raft library purges any entries.
     let retained = ReplayRetention::new(log.clone(), snapshot_store, config.maintenance.replay_keep_bytes);
     if config.backup.is_some() {
@@ -403,6 +404,7 @@ fn first_snapshot(
         digest: shared.machine.digest(),
         members: members.map(|members| members.to_bytes()).unwrap_or_default().into(),
         streams: streams.listing(),
+        is_alone: shared.machine.catalog().voters.len() <= 1,
     };
     match snapshot_store.create(&plan, &*backend.view()) {
         Ok(_) => Ok(()),

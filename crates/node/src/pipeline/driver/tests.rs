@@ -9,7 +9,7 @@ use machine::{
     ATOMIC_BATCH_COMMANDS_MAX, Commands, Index, Outcome, Overview, PackedRequests, Reply, Request, Status, SubmitError,
     Term, TimeMs, limits as log_limits,
 };
-use store::state::{FjallBackend, FjallOptions};
+use store::state::{DiskBackend, DiskOptions};
 
 use super::{Admission, Event, LeaderTerm, Submission, how_many_fit, pack};
 use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
@@ -83,7 +83,7 @@ async fn start(directory: &Path) -> Node {
         retention: Default::default(),
     };
     let backend = |directory: &Path| {
-        let backend = FjallBackend::open(directory, FjallOptions::default())?;
+        let backend = DiskBackend::open(directory, DiskOptions::default())?;
         Ok(Arc::new(backend) as Arc<dyn store::state::Backend>)
     };
     let node = Node::start(config, environment, backend, listener).await.unwrap();

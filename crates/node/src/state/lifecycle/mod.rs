@@ -164,6 +164,14 @@ impl Lifecycle {
         });
     }
 
+    /// Reports a failure of the storage engine, which rebuilds or stops the node.
+    pub fn state_failed(&self, error: &store::state::Error) {
+        match error {
+            store::state::Error::Damaged { .. } => self.damaged(&error.to_string()),
+            store::state::Error::Store { .. } | store::state::Error::Format(_) => self.broken(error.to_string()),
+        }
+    }
+
     /// Reports that the node has diverged from the others. Deletes its snapshots, which cannot be trusted either, and
     /// requests a rebuild.
     pub fn diverged(&self, reason: &str) {

@@ -1,20 +1,24 @@
 //! Downloads a snapshot from another node over a dedicated connection.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::{Disk, Environment, Stream, timeout};
+use environment::{Disk, Environment, File, Stream, timeout};
 use machine::Index;
-use machine::log::codec::Codec;
-use store::snapshot::{Header, SegmentExtent};
+use machine::log::codec::{Codec, Reader};
+use store::snapshot::{FileList, Header};
 use store::{durable, streams};
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
+use super::fetch_files::PARTS;
 use crate::limits::{
-    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
+    DISK_START_BYTES_MIN, FILE_SNAPSHOT_LEVEL, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT,
+    SNAPSHOT_CREATE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
@@ -23,10 +27,15 @@ use crate::storage::error::StorageError;
 use crate::storage::history::{self, Position};
 use crate::storage::snapshots::ChunkRequest;
 
+/// The number of chunks that are requested at once.
+const CHUNKS_IN_FLIGHT: u64 = 8;
+
 /// A connection to a node from which a snapshot can be downloaded.
 pub struct Source {
-    environment: Environment,
+    pub(super) environment: Environment,
     address: String,
+    /// Whether the other node has reported a level at which it can send files.
+    sends_files: bool,
     stream: Box<dyn Stream>,
 }
 
@@ -41,23 +50,34 @@ impl Source {
         Ok(Source {
             environment: environment.clone(),
             address: address.to_owned(),
+            sends_files: false,
             stream,
         })
     }
 
     /// Sends a request, and fails if no part of the response arrives for `limit`.
     async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
-        let request = Frame::new(kind, 0, body);
+        self.send(Frame::new(kind, 0, body), limit).await?;
+        Ok(self.receive(limit).await?.body)
+    }
+
+    async fn send(&mut self, request: Frame, limit: Duration) -> Result<(), RepairError> {
         let sent = timeout(&self.environment, limit, frames::write(&mut self.stream, &request)).await;
-        let responded = match sent {
-            Ok(Ok(())) => crate::peer::idle::read_frame(&self.environment, &mut self.stream, limit).await,
-            failed => failed.map(|sent| sent.map(|()| None)),
-        };
-        let response = responded
-            .map_err(|_| RepairError::Peer(format!("{} did not respond within {} s", self.address, limit.as_secs())))?
-            .map_err(|error| self.failure(error))?;
-        match response {
-            Some(frame) if frame.kind == Kind::Response => Ok(frame.body),
+        sent.map_err(|_| self.silence(limit))?
+            .map_err(|error| self.failure(error))
+    }
+
+    fn silence(&self, limit: Duration) -> RepairError {
+        RepairError::Peer(format!("{} did not respond within {} s", self.address, limit.as_secs()))
+    }
+
+    async fn receive(&mut self, limit: Duration) -> Result<Frame, RepairError> {
+        let responded = crate::peer::idle::read_frame(&self.environment, &mut self.stream, limit).await;
+        match responded
+            .map_err(|_| self.silence(limit))?
+            .map_err(|error| self.failure(error))?
+        {
+            Some(frame) if frame.kind == Kind::Response => Ok(frame),
             Some(frame) => Err(self.failure(String::from_utf8_lossy(&frame.body))),
             None => Err(RepairError::Peer(format!("{} closed the connection", self.address))),
         }
@@ -88,6 +108,7 @@ impl Source {
         };
         let response = self.call(Kind::Clock, request.to_bytes(), PEER_CALL_TIMEOUT).await?;
         let (_, report) = report::decode_response(&response).map_err(|error| self.failure(error))?;
+        self.sends_files = report.is_some_and(|report| report.level >= FILE_SNAPSHOT_LEVEL);
         let mut known = report
             .iter()
             .flat_map(|it| [it.next_term, it.requested, it.applied])
@@ -114,12 +135,12 @@ impl Source {
     /// run it on a worker thread.
     ///
     /// # Errors
-    /// Returns a message that describes the failure. The partial download is deleted, and the next attempt starts over.
+    /// Returns a message that describes the failure. If the other node failed, the next attempt reuses the state files.
     pub async fn bundle(&mut self, data: &Path, at_least: Index) -> Result<Header, RepairError> {
         let fetched = self.fetch(data, at_least).await;
-        if fetched.is_err() {
+        if let Err(error) = &fetched {
             // The partial download may have filled the disk. If it cannot be deleted now, the next attempt deletes it.
-            self.environment.disk.remove_dir_all(&data.join(INCOMING)).ok();
+            clear_incoming(&*self.environment.disk, data, matches!(error, RepairError::Peer(_))).ok();
         }
         fetched
     }
@@ -127,10 +148,7 @@ impl Source {
     async fn fetch(&mut self, data: &Path, at_least: Index) -> Result<Header, RepairError> {
         let environment = self.environment.clone();
         let disk = &*environment.disk;
-        let response = self
-            .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_CREATE_TIMEOUT)
-            .await?;
-        let header = Header::from_bytes(&response).map_err(|error| self.failure(error))?;
+        let (header, files) = self.header(at_least).await?;
         if header.index < at_least {
             return Err(RepairError::Peer(format!(
                 "{} has reached only entry {}, but entry {at_least} is needed",
@@ -139,9 +157,7 @@ impl Source {
         }
         let incoming = data.join(INCOMING);
         let text = |error| StorageError::file(&incoming, error);
-        if disk.exists(&incoming).map_err(text)? {
-            disk.remove_dir_all(&incoming).map_err(text)?;
-        }
+        clear_incoming(disk, data, files.is_some()).map_err(text)?;
         disk.create_dir_all(&incoming).map_err(text)?;
         let bundle = Bundle::at(&incoming);
         let missing = streams::missing(disk, &data.join("streams"), &header.streams)?;
@@ -151,14 +167,31 @@ impl Source {
             segments = missing.len(),
             "fetching a snapshot"
         );
-        self.file(&bundle.snapshot, header.index, None, None).await?;
+        match &files {
+            Some(files) => self.state_files(data, &header, files).await?,
+            None => self.rows(&bundle.snapshot, header.index).await?,
+        }
         for (stream, segment) in missing {
             let path = streams::segment_path(&bundle.streams, &stream, segment.base);
             if let Some(parent) = path.parent() {
                 disk.create_dir_all(parent).map_err(text)?;
             }
-            self.file(&path, header.index, Some((stream, segment.base)), Some(&segment))
+            let (file, index, name) = (
+                disk.create_new(&path).map_err(text)?,
+                header.index,
+                Some((stream, segment.base)),
+            );
+            let body = |from| {
+                ChunkRequest {
+                    index,
+                    segment: name.clone(),
+                    from,
+                }
+                .to_bytes()
+            };
+            self.pipelined(Kind::SnapshotRead, body, 0..segment.bytes, (&*file, &path))
                 .await?;
+            file.sync_data().map_err(text)?;
             if !streams::holds(disk, &path, &segment)? {
                 return Err(RepairError::Peer(format!(
                     "{} sent a segment that does not match the snapshot",
@@ -169,38 +202,116 @@ impl Source {
         Ok(header)
     }
 
-    /// Downloads one file. For a segment, only the length that the snapshot specifies is downloaded.
-    async fn file(
-        &mut self,
-        path: &Path,
-        index: Index,
-        of: Option<(String, machine::Offset)>,
-        segment: Option<&SegmentExtent>,
-    ) -> Result<(), RepairError> {
+    async fn header(&mut self, at_least: Index) -> Result<(Header, Option<FileList>), RepairError> {
+        let kind = if self.sends_files {
+            Kind::SnapshotFiles
+        } else {
+            Kind::SnapshotHeader
+        };
+        let response = self.call(kind, at_least.to_bytes(), SNAPSHOT_CREATE_TIMEOUT).await?;
+        let mut reader = Reader::new(&response);
+        let files = if self.sends_files {
+            Codec::decode(&mut reader).map_err(|error| self.failure(error))?
+        } else {
+            None
+        };
+        Ok((Header::decode(&mut reader).map_err(|error| self.failure(error))?, files))
+    }
+
+    /// Asks the other node to verify its data, because it would otherwise send the same damaged file again.
+    pub(super) async fn report_damage(&mut self, name: &str) -> RepairError {
+        // A node that finds damage restarts instead of responding.
+        self.call(Kind::SnapshotDamaged, Vec::new(), SNAPSHOT_CREATE_TIMEOUT)
+            .await
+            .ok();
+        self.failure(format!("the file {name:?} of its snapshot does not match its checksum"))
+    }
+
+    /// Downloads a row snapshot, whose size is not known in advance.
+    async fn rows(&mut self, path: &Path, index: Index) -> Result<(), RepairError> {
         let disk = self.environment.disk.clone();
         let text = |error| StorageError::file(path, error);
-        let file = disk.create_new(path).map_err(text)?;
-        let bytes_max = segment.map_or(u64::MAX, |segment| segment.bytes);
-        let mut from = 0;
-        while from < bytes_max {
+        let (file, mut from) = (disk.create_new(path).map_err(text)?, 0);
+        loop {
             let chunk = ChunkRequest {
                 index,
-                segment: of.clone(),
+                segment: None,
                 from,
             };
             let bytes = self
                 .call(Kind::SnapshotRead, chunk.to_bytes(), SNAPSHOT_CHUNK_TIMEOUT)
                 .await?;
             if bytes.is_empty() {
-                break;
+                return Ok(file.sync_data().map_err(text)?);
             }
-            let wanted = usize::try_from(bytes_max - from).unwrap_or(usize::MAX).min(bytes.len());
             check_disk_space(&*disk, path)?;
-            file.write_all_at(&bytes[..wanted], from).map_err(text)?;
-            from += wanted as u64;
+            file.write_all_at(&bytes, from).map_err(text)?;
+            from += bytes.len() as u64;
         }
-        Ok(file.sync_data().map_err(text)?)
     }
+
+    /// Downloads `range` of a file, without syncing it. `body` returns the request for the chunk at an offset. The chunks are written
+    /// in order, so that the file's length shows the progress. The file stays shorter if the other node's is.
+    pub(super) async fn pipelined(
+        &mut self,
+        kind: Kind,
+        body: impl Fn(u64) -> Vec<u8>,
+        range: Range<u64>,
+        (file, path): (&dyn File, &Path),
+    ) -> Result<(), RepairError> {
+        let step = SNAPSHOT_CHUNK_BYTES as u64;
+        let (mut chunks, mut requested, mut written) = (range.end.saturating_sub(range.start).div_ceil(step), 0, 0);
+        let mut received = BTreeMap::new();
+        while written < chunks {
+            while requested < chunks.min(written + CHUNKS_IN_FLIGHT) {
+                self.send(
+                    Frame::new(kind, requested, body(range.start + requested * step)),
+                    SNAPSHOT_CHUNK_TIMEOUT,
+                )
+                .await?;
+                requested += 1;
+            }
+            let frame = self.receive(SNAPSHOT_CHUNK_TIMEOUT).await?;
+            if !(written..requested).contains(&frame.id) {
+                return Err(self.failure("it sent a chunk that was not requested"));
+            }
+            received.insert(frame.id, frame.body);
+            while let Some(mut chunk) = received.remove(&written) {
+                let at = range.start + written * step;
+                chunk.truncate((range.end - at).min(step) as usize);
+                check_disk_space(&*self.environment.disk, path)?;
+                file.write_all_at(&chunk, at)
+                    .map_err(|error| StorageError::file(path, error))?;
+                written += 1;
+                if chunk.len() < SNAPSHOT_CHUNK_BYTES {
+                    chunks = requested;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Deletes an earlier download, except for its state files if `keeps_parts` is set.
+fn clear_incoming(disk: &dyn Disk, data: &Path, keeps_parts: bool) -> std::io::Result<()> {
+    let incoming = data.join(INCOMING);
+    if !disk.exists(&incoming)? {
+        return Ok(());
+    }
+    if !keeps_parts || !disk.exists(&incoming.join(PARTS))? {
+        return disk.remove_dir_all(&incoming);
+    }
+    let mut others = disk
+        .list(&incoming)?
+        .into_iter()
+        .filter(|entry| !entry.path.ends_with(PARTS));
+    others.try_for_each(|entry| {
+        if entry.is_dir {
+            disk.remove_dir_all(&entry.path)
+        } else {
+            disk.remove_file(&entry.path)
+        }
+    })
 }
 
 /// Fails if another chunk would leave too little disk space for the running node's own writes.

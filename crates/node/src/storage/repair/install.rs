@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use environment::Environment;
 use environment::channel::oneshot;
-use machine::{GroupId, Index, Level, Row, TableId, Term};
+use machine::{CheckpointMeta, GroupId, Index, Level, Row, SYSTEM_TABLE, TableId, Term};
 use store::format::identity;
 use store::log::{self, Identity, Log, LogOptions, Vote};
 use store::snapshot::{Header, Reader, Snapshots};
+use store::state::files::Origin;
 use store::state::{Backend, Error as StateError};
 use store::streams;
 use tracing::info;
@@ -121,7 +122,7 @@ pub async fn install(
     }
     let before = context.lifecycle.metadata().generation;
     let generation = before + 1;
-    let level = load_state(context, reader, generation)?;
+    let level = load_state(context, reader, &bundle.snapshot, generation)?;
     // Record the level first, so that an older binary does not mistake the new state for corruption.
     identity::raise(disk, data, level)?;
     let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"))?;
@@ -142,12 +143,26 @@ pub async fn install(
     Ok(header)
 }
 
-/// Writes the snapshot's rows to a new state generation, and returns the snapshot's level.
-fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> Result<Level, RepairError> {
+/// Creates a new state generation from the snapshot's rows or files, and returns the snapshot's level.
+fn load_state(
+    context: &RepairContext<'_>,
+    reader: Reader,
+    path: &std::path::Path,
+    generation: u64,
+) -> Result<Level, RepairError> {
     let disk = &*context.environment.disk;
     let directory = context.lifecycle.state_directory(generation);
     if disk.exists(&directory)? {
         disk.remove_dir_all(&directory)?;
+    }
+    if let Some(files) = reader.files() {
+        // Links need no space, but the snapshot of a lone node must remain a second copy.
+        files.install(
+            path,
+            &directory,
+            if files.is_copy { Origin::Copy } else { Origin::Link },
+        )?;
+        return adopted_level(&*(context.backend)(&directory)?.view(), reader.header());
     }
     let members = reader.header().members.clone();
     let backend = (context.backend)(&directory)?;
@@ -168,6 +183,23 @@ fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> R
     batch.extend(node_rows(&members, &sums));
     backend.write(batch)?;
     Ok(level)
+}
+
+/// Checks that adopted files are the checkpoint that `header` describes, and returns its level. Their node-local rows are equal on
+/// all nodes at one index. The first scrub verifies the other rows.
+fn adopted_level(view: &dyn store::state::View, header: &Header) -> Result<Level, RepairError> {
+    if CheckpointMeta::of(view)?.is_none_or(|meta| (meta.applied, meta.digest) != (header.index, header.digest)) {
+        return Err(RepairError::Unusable(format!(
+            "the files of the snapshot at entry {} do not match its header",
+            header.index
+        )));
+    }
+    let mut level = None;
+    view.scan(SYSTEM_TABLE, &[], None, false, &mut |key, row| {
+        level = machine::level_in(SYSTEM_TABLE, key, row);
+        level.is_none()
+    })?;
+    Ok(level.unwrap_or(crate::limits::FILE_SNAPSHOT_LEVEL))
 }
 
 /// Replaces the streams with those of the snapshot, keeping the segments that are already in place.

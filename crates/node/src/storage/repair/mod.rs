@@ -8,6 +8,7 @@ mod aside;
 mod bundle;
 mod error;
 mod fetch;
+mod fetch_files;
 mod install;
 mod rebuild;
 

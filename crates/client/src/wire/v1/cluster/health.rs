@@ -279,6 +279,12 @@ pub struct MemberHealth {
     pub clock_off_ms: Option<u64>,
     /// The uptime of the member's process, in milliseconds.
     pub process_ms: Option<u64>,
+    /// The size of the node's rows as of its last checkpoint. Present from level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live_bytes: Option<u64>,
+    /// The size of the files that hold those rows, including overwritten and deleted ones. Present from level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_bytes: Option<u64>,
 }
 
 /// The measurements of one member over the sampling interval. Unknown values are null.

@@ -111,6 +111,12 @@ pub struct NodeStatus {
     /// the `troubles`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<NodeProblem>,
+    /// The size of the node's rows as of its last checkpoint. Present from level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live_bytes: Option<u64>,
+    /// The size of the files that hold those rows, including overwritten and deleted ones. Present from level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_bytes: Option<u64>,
 }
 
 impl NodeStatus {
@@ -152,6 +158,8 @@ impl NodeStatus {
             backup: None,
             paused: false,
             notices: Vec::new(),
+            live_bytes: None,
+            stored_bytes: None,
         }
     }
 }

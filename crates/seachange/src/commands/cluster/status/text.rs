@@ -1,5 +1,5 @@
 use client::health::describe_backup;
-use client::health::format::timer_count;
+use client::health::format::{bytes, timer_count};
 use client::wire::{ChangeRecord, ClusterOverview, HealthCode, MemberHealth, Role};
 
 use super::view::{ApplicationView, RollView, View};
@@ -53,6 +53,7 @@ pub(super) fn describe(view: &View) -> String {
     if !view.changes.is_empty() {
         parts.push(view.changes.iter().map(change).collect::<Vec<_>>().join("\n"));
     }
+    parts.extend(state_size(overview));
     parts.extend(timers(overview));
     let backup = overview.backup.as_ref();
     parts.extend(backup.map(|it| format!("Backup at {}: {}.", it.destination, describe_backup(it))));
@@ -85,6 +86,16 @@ fn members(overview: &ClusterOverview) -> String {
         ]
     });
     table(heading, rows)
+}
+
+/// Describes the size of each member's rows, and of the files that hold them.
+fn state_size(overview: &ClusterOverview) -> Option<String> {
+    let describe = |member: &MemberHealth| {
+        let (live, stored) = (bytes(member.live_bytes? as f64), bytes(member.stored_bytes? as f64));
+        Some(format!("{live} live in {stored} stored on {}", member.name))
+    };
+    let sizes: Vec<String> = overview.members.iter().filter_map(describe).collect();
+    (!sizes.is_empty()).then(|| format!("State: {}.", sizes.join(", ")))
 }
 
 /// Describes how many more voters can fail without losing the quorum.

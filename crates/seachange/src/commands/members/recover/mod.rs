@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use environment::Environment;
-use store::state::{Backend, Error as BackendError, FjallBackend, FjallOptions};
+use store::state::{Backend, DiskBackend, DiskOptions, Error as BackendError};
 
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
@@ -118,7 +118,7 @@ impl Command {
 /// # Errors
 /// Returns any error of the store.
 pub(crate) fn backend(directory: &Path) -> Result<Arc<dyn Backend>, BackendError> {
-    let backend = FjallBackend::open(directory, FjallOptions::default())?;
+    let backend = DiskBackend::open(directory, DiskOptions::default())?;
     Ok(Arc::new(backend) as Arc<dyn Backend>)
 }
 

@@ -1,5 +1,7 @@
 //! This node's snapshots. They are created from checkpoints, retained for lagging nodes, and read in chunks.
 
+mod files;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +16,8 @@ use store::state::{self, View};
 use store::streams::{self, KnownDigests};
 use tracing::{info, warn};
 
+use self::files::FileSnapshots;
+pub use self::files::{FileRequest, FileSnapshot};
 use super::checkpoint::{self, Plan};
 use super::error::StorageError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_RETAINED};
@@ -114,6 +118,8 @@ struct Shared {
     /// same file.
     making: Mutex<()>,
     created_bytes: AtomicU64,
+    reserve_bytes: AtomicU64,
+    files: Mutex<FileSnapshots>,
 }
 
 impl SnapshotStore {
@@ -130,7 +136,7 @@ impl SnapshotStore {
         // The size is used only to schedule the next snapshot, so a failure to read it is not an error.
         let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
         let made_bytes = file.and_then(|file| file.ok()?.len().ok()).unwrap_or(0);
-        Ok(SnapshotStore(Arc::new(Shared {
+        let store = SnapshotStore(Arc::new(Shared {
             disk,
             cluster,
             streams: data.join("streams"),
@@ -141,7 +147,36 @@ impl SnapshotStore {
             pinned: Mutex::default(),
             making: Mutex::default(),
             created_bytes: AtomicU64::new(made_bytes),
-        })))
+            reserve_bytes: AtomicU64::new(0),
+            files: Mutex::default(),
+        }));
+        store.load_files()?;
+        Ok(store)
+    }
+
+    /// Sets the disk reserve, of which a snapshot uses at most half.
+    pub fn set_reserve(&self, bytes: u64) {
+        self.0.reserve_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the number of bytes that a snapshot may write. Blocks.
+    fn budget(&self) -> u64 {
+        let free = self
+            .0
+            .streams
+            .parent()
+            .and_then(|data| self.0.disk.free_bytes(data).ok());
+        state::write_budget(
+            free.unwrap_or(u64::MAX),
+            self.0.reserve_bytes.load(Ordering::Relaxed),
+            true,
+        )
+    }
+
+    fn remove(&self, index: Index) -> Result<(), Error> {
+        self.0.snapshots.remove(index)?;
+        self.0.files.lock().forget(index);
+        Ok(())
     }
 
     /// Returns the header of the newest snapshot.
@@ -166,7 +201,10 @@ impl SnapshotStore {
             let opened = snapshot::Reader::open(&*shared.disk, &path);
             let bytes = shared.disk.open(&path).and_then(|file| file.len());
             match (opened, bytes) {
-                (Ok(reader), Ok(bytes)) => all.push((reader.header().clone(), bytes)),
+                (Ok(reader), Ok(bytes)) => all.push((
+                    reader.header().clone(),
+                    reader.files().map_or(bytes, snapshot::FileList::bytes),
+                )),
                 // The snapshot may have been deleted concurrently.
                 _ if !shared.disk.exists(&path)? => {}
                 (Err(error @ Error::Disk { .. }), _) => return Err(error.into()),
@@ -178,24 +216,47 @@ impl SnapshotStore {
         Ok(all)
     }
 
-    /// Returns the size in bytes of the newest snapshot file, or 0 without a snapshot.
+    /// Like [`SnapshotStore::all`], with the sizes in the row format.
+    pub fn all_as_rows(&self) -> Result<Vec<(Header, u64)>, StorageError> {
+        let mut all = Vec::new();
+        for (header, bytes) in self.all()? {
+            match self.export(header.index, |rows| Ok(rows.bytes())) {
+                Ok(exported) => all.push((header, exported.unwrap_or(bytes))),
+                Err(Error::Damaged { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the size in bytes of the newest snapshot, or 0 without a snapshot.
     pub fn created_bytes(&self) -> u64 {
-        self.0.created_bytes.load(Ordering::Relaxed)
+        self.newest_files().map_or_else(
+            || self.0.created_bytes.load(Ordering::Relaxed),
+            |newest| newest.list.bytes(),
+        )
     }
 
     /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
     /// call blocks.
     pub fn is_complete(&self, header: &Header) -> bool {
-        header.streams.iter().all(|(stream, extent)| {
-            let here = |base| {
-                let path = streams::segment_path(&self.0.streams, stream, base);
-                self.0.disk.exists(&path).unwrap_or(false)
-            };
-            extent.segments.iter().all(|segment| here(segment.base))
-        })
+        let has_files = |it: Arc<FileSnapshot>| {
+            it.list
+                .files
+                .iter()
+                .all(|file| self.0.disk.exists(&it.path_of(file)).unwrap_or(false))
+        };
+        self.files(header.index).is_none_or(has_files)
+            && header.streams.iter().all(|(stream, extent)| {
+                let here = |base| {
+                    let path = streams::segment_path(&self.0.streams, stream, base);
+                    self.0.disk.exists(&path).unwrap_or(false)
+                };
+                extent.segments.iter().all(|segment| here(segment.base))
+            })
     }
 
-    /// Creates a snapshot from a checkpoint, and verifies every row while doing so. This call blocks.
+    /// Creates a snapshot from a checkpoint, and verifies the rows or files that it adds. This call blocks.
     ///
     /// # Errors
     /// See [`StorageProblem`].
@@ -213,46 +274,66 @@ impl SnapshotStore {
             group: GroupId::FIRST,
         };
         let path = shared.snapshots.path_unfinished(plan.index);
-        let written = self.write(&path, &header, view);
+        if shared.disk.exists(&path).map_err(failed)? {
+            shared.disk.remove_file(&path).map_err(failed)?;
+        }
+        let written = match view.files() {
+            Some(files) => self.write_files(&header, files, plan.is_alone),
+            None => self.write_rows(&path, &header, view),
+        };
         if written.is_err() {
             // Delete the partial file. If that fails, it is deleted at the next startup.
             shared.disk.remove_file(&path).ok();
         }
-        let sums = written?;
-        info!(index = %plan.index, rows = sums.rows, "created a snapshot");
+        let bytes = written?;
+        info!(index = %plan.index, bytes, "created a snapshot");
         let header = Arc::new(header);
         *shared.newest.lock() = Some(header.clone());
-        self.retire()?;
+        self.retain_newest(SNAPSHOTS_RETAINED)?;
         Ok(header)
     }
 
-    fn write(&self, path: &Path, header: &Header, view: &dyn View) -> Result<machine::RowSums, StorageProblem> {
+    fn write_rows(&self, path: &Path, header: &Header, view: &dyn View) -> Result<u64, StorageProblem> {
         let shared = &*self.0;
-        if shared.disk.exists(path).map_err(failed)? {
-            shared.disk.remove_file(path).map_err(failed)?;
+        if self.created_bytes() > self.budget() / 2 {
+            self.retain_newest(1)?;
         }
-        let sums = snapshot::write(&*shared.disk, path, header, view)?;
+        let sums = snapshot::write_within(&*shared.disk, path, header, view, self.budget())?;
         checkpoint::check_system(view, &sums)?;
         let bytes = shared.disk.open(path).and_then(|file| file.len()).map_err(failed)?;
         shared.created_bytes.store(bytes, Ordering::Relaxed);
         shared.snapshots.finish(header.index)?;
-        Ok(sums)
+        shared.files.lock().forget(header.index);
+        Ok(bytes)
     }
 
-    fn retire(&self) -> Result<(), Error> {
+    /// Deletes all snapshots but the newest, unless they are pinned or being read. This call blocks.
+    pub fn drop_older(&self) -> Result<(), Error> {
+        let _guard = self.0.making.lock();
+        self.retain_newest(1)
+    }
+
+    fn retain_newest(&self, count: usize) -> Result<(), Error> {
         let pinned = self.0.pinned.lock();
         let all = self.0.snapshots.list()?;
-        let read = std::mem::take(&mut *self.0.read.lock());
+        // A later file may be unreadable.
+        let newest = self.newest().map(|header| header.index);
+        let read = if count < SNAPSHOTS_RETAINED {
+            self.0.read.lock().clone()
+        } else {
+            std::mem::take(&mut *self.0.read.lock())
+        };
         let old = all
             .iter()
             .rev()
-            .skip(SNAPSHOTS_RETAINED)
-            .filter(|index| Some(**index) != *pinned);
+            .skip(count)
+            .filter(|index| ![*pinned, newest].contains(&Some(**index)));
         let (in_use, unused): (Vec<&Index>, Vec<&Index>) = old.partition(|index| read.contains(*index));
         for index in in_use.into_iter().skip(SNAPSHOTS_IN_USE_MAX).chain(unused) {
-            self.0.snapshots.remove(*index)?;
+            self.remove(*index)?;
         }
-        Ok(())
+        drop(pinned);
+        self.remove_unused_files()
     }
 
     /// Pins the snapshot at the given index, so that it is retained regardless of its age. The previously pinned
@@ -274,7 +355,7 @@ impl SnapshotStore {
     pub fn drop_old(&self, index: Index) -> Result<(), Error> {
         let all = self.0.snapshots.list()?;
         if all.iter().rev().skip(SNAPSHOTS_RETAINED).any(|old| *old == index) {
-            self.0.snapshots.remove(index)
+            self.remove(index)
         } else {
             Ok(())
         }
@@ -288,9 +369,9 @@ impl SnapshotStore {
         // The lock prevents snapshots from being created or retired during the check.
         let _guard = self.0.making.lock();
         let newest = self.newest().map(|header| header.index);
-        let mut problem = Ok(());
-        for index in self.0.snapshots.list()? {
-            match self.0.snapshots.check(index) {
+        let (mut problem, mut verified) = (Ok(()), BTreeSet::new());
+        for index in self.0.snapshots.list()?.into_iter().rev() {
+            match self.check_one(index, &mut verified) {
                 Ok(()) => {}
                 // A formerly pinned snapshot can be deleted at any time.
                 Err(_) if !self.0.disk.exists(&self.0.snapshots.path(index)).unwrap_or(true) => {}
@@ -299,7 +380,7 @@ impl SnapshotStore {
                 Err(error) if Some(index) == newest => problem = Err(error),
                 Err(error) => {
                     warn!(code = crate::log_code::SNAPSHOT_DAMAGED, %error, "an older snapshot is damaged and was removed");
-                    self.0.snapshots.remove(index)?;
+                    self.remove(index)?;
                 }
             }
         }
@@ -314,7 +395,7 @@ impl SnapshotStore {
     pub fn forget_after(&self, applied: Index) -> Result<(), Error> {
         for index in self.0.snapshots.list()? {
             if index > applied {
-                self.0.snapshots.remove(index)?;
+                self.remove(index)?;
             }
         }
         let (newest, _) = self.0.snapshots.newest()?;
@@ -330,6 +411,7 @@ impl SnapshotStore {
         let path = self.0.snapshots.path(header.index);
         let file = self.0.disk.open(&path).and_then(|file| file.len());
         let bytes = file.map_err(|error| StorageError::file(&path, error))?;
+        let bytes = self.export(header.index, |rows| Ok(rows.bytes()))?.unwrap_or(bytes);
         let mut files = vec![SnapshotFile {
             name: SNAPSHOT_FILE.to_owned(),
             bytes,
@@ -355,7 +437,10 @@ impl SnapshotStore {
     /// Returns a message for the requester.
     pub fn read(&self, request: &ChunkRequest) -> Result<Vec<u8>, StorageError> {
         let path = match &request.segment {
-            None => self.0.snapshots.path(request.index),
+            None => match self.export(request.index, |rows| rows.read(request.from, SNAPSHOT_CHUNK_BYTES))? {
+                Some(chunk) => return Ok(chunk),
+                None => self.0.snapshots.path(request.index),
+            },
             Some((stream, base)) => {
                 // The name becomes part of a path, so accept only streams that are in the snapshot.
                 let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
@@ -425,7 +510,7 @@ mod tests {
                 };
                 assert_eq!(snapshot_store.read(&request).expect("it can be read"), b"rows");
             }
-            snapshot_store.retire().expect("no I/O error");
+            snapshot_store.retain_newest(SNAPSHOTS_RETAINED).expect("no I/O error");
             let left = snapshot_store.directory().list().expect("no I/O error");
             let old = left.into_iter().map(|index| index.0);
             old.filter(|index| *index <= last - SNAPSHOTS_RETAINED as u64)
@@ -451,7 +536,7 @@ mod tests {
             std::fs::write(snapshot_store.directory().path(Index(index)), b"rows").expect("it can be written");
         }
         snapshot_store.pin(Some(Index(2))).expect("no I/O error");
-        snapshot_store.retire().expect("no I/O error");
+        snapshot_store.retain_newest(SNAPSHOTS_RETAINED).expect("no I/O error");
         assert_eq!(left(), [2, 5, 6]);
         snapshot_store.pin(Some(Index(5))).expect("no I/O error");
         assert_eq!(left(), [5, 6]);

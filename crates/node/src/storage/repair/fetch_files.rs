@@ -1,0 +1,109 @@
+//! Downloads the files of a file snapshot. They are stored under their hashes, so that a later attempt can use them, even for another
+//! snapshot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use environment::Disk;
+use machine::log::codec::Codec;
+use store::snapshot::{FileList, Header, Reader};
+use store::state::files::{Origin, StateFile};
+use tracing::info;
+
+use super::bundle::{Bundle, INCOMING};
+use super::error::RepairError;
+use super::fetch::Source;
+use crate::peer::frames::Kind;
+use crate::storage::error::StorageError;
+use crate::storage::snapshots::FileRequest;
+
+/// The subdirectory of the incoming directory that survives a failed attempt.
+pub(super) const PARTS: &str = "parts";
+
+impl Source {
+    /// Creates the snapshot of the incoming bundle from `list`.
+    pub(super) async fn state_files(
+        &mut self,
+        data: &Path,
+        header: &Header,
+        list: &FileList,
+    ) -> Result<(), RepairError> {
+        let (disk, parts) = (self.environment.disk.clone(), data.join(INCOMING).join(PARTS));
+        let part = |file: &StateFile| parts.join(format!("{:032x}-{}", file.hash, file.bytes));
+        disk.create_dir_all(&parts)?;
+        let wanted: BTreeSet<PathBuf> = list.files.iter().map(part).collect();
+        for entry in disk.list(&parts)?.iter().filter(|entry| !wanted.contains(&entry.path)) {
+            disk.remove_file(&entry.path)?;
+        }
+        let (own, mut sources, mut reused_bytes) = (own_files(&*disk, data), Vec::new(), 0);
+        for (number, file) in (0..).zip(&list.files) {
+            let path = part(file);
+            if let Some(own) = own.get(&file.contents()) {
+                // The snapshot may have been deleted meanwhile, and a damaged file must be downloaded instead.
+                file.verify(own)
+                    .and_then(|()| store::state::files::link(own, &path))
+                    .ok();
+            }
+            reused_bytes += self
+                .state_file(
+                    FileRequest {
+                        list: list.id,
+                        file: number,
+                        from: 0,
+                    },
+                    file,
+                    &path,
+                )
+                .await?;
+            sources.push((file.clone(), Origin::Link(path)));
+        }
+        info!(bytes = list.bytes(), reused_bytes, "received the files of a snapshot");
+        FileList::create(
+            &*disk,
+            &Bundle::at(&data.join(INCOMING)).snapshot,
+            header,
+            &sources,
+            false,
+        )?;
+        Ok(())
+    }
+
+    /// Completes and verifies one file. Returns the number of bytes that were already present.
+    async fn state_file(&mut self, request: FileRequest, file: &StateFile, path: &Path) -> Result<u64, RepairError> {
+        let (disk, failed) = (self.environment.disk.clone(), |error| StorageError::file(path, error));
+        loop {
+            let opened = disk.open(path).or_else(|_| disk.create_new(path)).map_err(failed)?;
+            let present = opened.len().map_err(failed)?;
+            let body = |from| FileRequest { from, ..request }.to_bytes();
+            self.pipelined(Kind::SnapshotFileRead, body, present..file.bytes, (&*opened, path))
+                .await?;
+            let checked: io::Result<()> = opened.sync_data().and_then(|()| file.verify(path));
+            // After a failed sync, the file could be read but is not durable.
+            match checked.inspect_err(|_| drop(disk.remove_file(path))) {
+                Ok(()) => return Ok(present),
+                Err(error) if error.kind() != ErrorKind::InvalidData || disk.exists(path)? => {
+                    return Err(failed(error).into());
+                }
+                // A crash has damaged the earlier part.
+                Err(_) if present > 0 => {}
+                Err(_) => return Err(self.report_damage(&file.name).await),
+            }
+        }
+    }
+}
+
+/// Returns the files of this node's snapshots. They include those of an earlier download from the same node.
+fn own_files(disk: &dyn Disk, data: &Path) -> BTreeMap<(u64, u128), PathBuf> {
+    let mut files = BTreeMap::new();
+    for entry in disk.list(&data.join("snapshots")).unwrap_or_default() {
+        if let Some(list) = Reader::open(disk, &entry.path).ok().as_ref().and_then(Reader::files) {
+            files.extend(
+                list.files
+                    .iter()
+                    .map(|file| (file.contents(), list.directory(&entry.path).join(&file.name))),
+            );
+        }
+    }
+    files
+}
