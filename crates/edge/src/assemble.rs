@@ -6,7 +6,7 @@ use environment::channel::Semaphore;
 use environment::{Environment, Listener};
 use machine::{Cluster, MeterNumber, Topics, Version};
 
-use crate::api::routes::{TABLE, routes};
+use crate::api::routes::TABLE;
 use crate::authenticator::{AuthOptions, Authenticator};
 use crate::cluster::status;
 use crate::documents::collections;
@@ -154,7 +154,7 @@ impl Edge {
         let frames = Frames::new(server.clone(), cluster.clone(), router.clone(), authenticator.clone());
         let workers = Arc::new(Workers::new(environment));
         let linked = options.linked.iter();
-        let api = Api(Arc::new(ApiState {
+        let api = Api::new(ApiState {
             environment: server.environment.clone(),
             cluster: cluster.clone(),
             router,
@@ -178,9 +178,9 @@ impl Edge {
             authenticator,
             workers,
             kafka_metrics: Arc::default(),
-        }));
+        });
         collections::upgrade::start(&api);
-        let context = ConnectionContext::new(server.clone(), &TABLE, routes(api.clone()), Arc::new(frames));
+        let context = ConnectionContext::new(server.clone(), &TABLE, Arc::new(api.clone()), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {
             port.serve(&api, &context);

@@ -5,11 +5,11 @@ use data_encoding::HEXLOWER;
 use machine::Requester;
 use machine::log::codec::Codec;
 
-/// The header that names the principal. The authentication middleware sets it for the handlers on this node. An incoming value is
+/// The header that names the principal. Authentication sets it for the handlers on this node. An incoming value is
 /// trusted only from cluster members.
 pub(crate) const PRINCIPAL_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
 
-/// Returns the principal of a request that has passed the authentication middleware.
+/// Returns the principal of a request that has been authenticated.
 pub(crate) fn principal_of(headers: &HeaderMap) -> Requester {
     let claimed = headers.get(PRINCIPAL_HEADER).and_then(|claimed| claimed.to_str().ok());
     let principal = claimed.and_then(decode_principal);

@@ -5,10 +5,9 @@ use std::future::ready;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use client::wire::{Code, Health, HealthCode, Readiness};
 use environment::{BoxFuture, Environment, Listener, Stream};
 
@@ -17,8 +16,9 @@ use crate::authenticator::{AuthOptions, TransportInfo};
 use crate::cluster::status::{NO_STORE, alive};
 use crate::codes::ApiError;
 use crate::frames::handshake::FramedConnection;
+use crate::http::route::RouteMatch;
 use crate::limits::Limits;
-use crate::server::connection::{Backend, ConnectionContext};
+use crate::server::connection::{Backend, ConnectionContext, HttpService};
 use crate::server::error::ConnectionError;
 use crate::server::listener::{self, EdgeHandle, Server};
 
@@ -36,13 +36,8 @@ pub fn serve(
         server: server.clone(),
         reason: Box::new(reason),
     });
-    let routes = axum::Router::new()
-        .route("/healthz", get(alive))
-        .route("/readyz", get(not_ready))
-        .fallback(reject)
-        .with_state(starting.clone());
     listener::accept(
-        &ConnectionContext::new(server, &TABLE, routes, starting),
+        &ConnectionContext::new(server, &TABLE, starting.clone(), starting),
         listener,
         None,
     );
@@ -74,7 +69,22 @@ impl Backend for Starting {
     }
 }
 
-async fn not_ready(State(starting): State<Arc<Starting>>) -> Response {
+impl HttpService for Starting {
+    fn respond<'a>(&'a self, _: &'a TransportInfo, matched: RouteMatch, request: Request) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let mut response = match request.uri().path() {
+                "/healthz" | "/readyz" if matched.route.is_none() => StatusCode::METHOD_NOT_ALLOWED.into_response(),
+                "/healthz" => alive().await.into_response(),
+                "/readyz" => not_ready(self),
+                _ => return self.unavailable().into_response(),
+            };
+            matched.add_allow_header(&mut response);
+            response
+        })
+    }
+}
+
+fn not_ready(starting: &Starting) -> Response {
     let (code, reason) = (starting.reason)();
     let health = Health {
         ok: false,
@@ -83,8 +93,4 @@ async fn not_ready(State(starting): State<Arc<Starting>>) -> Response {
     };
     let readiness = Readiness::new(health, Some(code));
     (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(readiness)).into_response()
-}
-
-async fn reject(State(starting): State<Arc<Starting>>) -> Response {
-    starting.unavailable().into_response()
 }

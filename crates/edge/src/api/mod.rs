@@ -1,5 +1,6 @@
-//! The HTTP API as a whole: the table of routes and the OpenAPI document. The handlers are in the feature modules.
+//! The HTTP API as a whole: the table of routes, the service that dispatches requests, and the OpenAPI document.
+//! The handlers are in the feature modules.
 
-mod handler;
+mod dispatch;
 pub(crate) mod openapi;
 pub(crate) mod routes;

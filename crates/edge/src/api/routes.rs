@@ -5,17 +5,17 @@
 
 use std::sync::LazyLock;
 
+use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::Method;
-use axum::middleware::{from_fn, from_fn_with_state};
-use axum::routing::{MethodFilter, on};
+use axum::response::Response;
 use client::wire::{Consistency, Problem};
+use environment::BoxFuture;
 use machine::Right::{
     Administer, Backup, Change, Consume, Create, Follow, Manage, Operate, Query, Read, See, Send, Vouch,
 };
 use utoipa::OpenApi;
 
-use super::handler::ErasedHandler;
 use super::openapi::{self, docs, errors};
 use crate::apps::{
     batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, sessions,
@@ -26,28 +26,25 @@ use crate::documents::collections::{
     self, APPLICATION as DOCUMENTS, conversion as collection_conversion, dry_run as collection_dry_run,
 };
 use crate::documents::listing;
-use crate::http::headers;
-use crate::http::problem::{no_such_method, no_such_path};
-use crate::http::route::{Priority, Route, RouteTable, Scope, Traffic};
+use crate::http::route::{Priority, Route, RouteMatch, RouteTable, Scope, Traffic};
 use crate::kafka::{group_routes, producer_ids, redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
 use crate::migration::topics as topic_migrations;
 use crate::migration::{handover, journals, migrations, progress, takeovers, withdraw};
-use crate::routing::cutover_redirect;
 use crate::security::audit::Operation;
+use crate::security::route_permission::RoutePermission;
 use crate::security::route_permission::RoutePermission::{
     Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within, WriteDocuments,
 };
-use crate::security::route_permission::{PermissionTable, RoutePermission};
-use crate::security::{
-    access, admission, allowed, authenticate, authorize, origin_check, revoked_certificates, roles, tls, tokens,
-};
-use crate::service::Api;
+use crate::security::{access, admission, allowed, revoked_certificates, roles, tls, tokens};
+use crate::service::handler::HandlerState;
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, remainders, table_feed, timers};
-use crate::telemetry::routes;
 use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
+
+/// A handler together with its extractors.
+type ErasedHandler = fn(Request, HandlerState) -> BoxFuture<'static, Response>;
 
 macro_rules! routes {
     ($($scope:ident $priority:ident $traffic:ident $method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
@@ -68,8 +65,8 @@ macro_rules! routes {
         pub(crate) const PERMISSIONS: &[RoutePermission] = &[$($permission),*];
 
         /// The handler of each of the [`ROUTES`].
-        static HANDLERS: &[(MethodFilter, ErasedHandler)] = &[$(
-            (MethodFilter::$method, ErasedHandler(|request, api| Handler::call($module::$handler, request, api)))
+        pub(super) static HANDLERS: &[ErasedHandler] = &[$(
+            |request, state| Handler::call($module::$handler, request, state)
         ),*];
 
         $(const _: () = assert!(
@@ -269,43 +266,9 @@ routes! {
 
 pub(crate) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| RouteTable::new(ROUTES));
 
-pub(crate) fn permissions() -> PermissionTable {
-    PermissionTable {
-        routes: &TABLE,
-        permissions: PERMISSIONS,
-    }
-}
-
-/// Builds the router, with its middleware and the fallbacks for unknown paths and methods.
-pub(crate) fn routes(api: Api) -> axum::Router {
-    stateless()
-        .route_layer(from_fn(headers::check))
-        .route_layer(from_fn_with_state(
-            (api.clone(), permissions()),
-            authorize::authorize_locally,
-        ))
-        .layer(from_fn_with_state(
-            api.router.clone(),
-            cutover_redirect::route_to_serving_cluster,
-        ))
-        .layer(from_fn(headers::check_transfer_coding))
-        .layer(from_fn_with_state((api.clone(), permissions()), authenticate::sign_in))
-        .layer(from_fn_with_state(api.clone(), origin_check::guard))
-        .layer(from_fn_with_state(
-            (api.router.observer.clone(), api.router.data_requests.clone(), &*TABLE),
-            routes::observe,
-        ))
-        .with_state(api)
-}
-
-fn stateless() -> axum::Router<Api> {
-    let mut router = axum::Router::new();
-    for (route, (method, handler)) in ROUTES.iter().zip(HANDLERS) {
-        router = router.route(route.pattern, on(*method, *handler));
-    }
-    router
-        .fallback(no_such_path)
-        .method_not_allowed_fallback(no_such_method)
+pub(crate) fn permission_of(matched: RouteMatch) -> RoutePermission {
+    // No handler runs for a request without a route. It fails, or the successor authorizes it.
+    matched.position.map_or(To(See), |position| PERMISSIONS[position])
 }
 
 #[cfg(test)]
@@ -313,7 +276,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use axum::body::Body;
-    use axum::extract::{MatchedPath, Request};
+    use axum::extract::MatchedPath;
+    use axum::routing::on;
     use futures::FutureExt;
     use hyper::service::Service;
     use hyper_util::service::TowerToHyperService;
@@ -351,12 +315,13 @@ mod tests {
         }
     }
 
+    /// Uses axum's router as a reference implementation. It also rejects patterns that conflict.
     #[test]
     fn lookup_agrees_with_router() {
         let echo = |matched: MatchedPath| async move { [("pattern", matched.as_str().to_owned())] };
         let mut router: axum::Router = axum::Router::new();
-        for (route, (method, _)) in ROUTES.iter().zip(HANDLERS) {
-            router = router.route(route.pattern, on(*method, echo));
+        for route in ROUTES {
+            router = router.route(route.pattern, on(route.method.clone().try_into().unwrap(), echo));
         }
         let router = TowerToHyperService::new(router);
         for route in ROUTES {
@@ -419,20 +384,5 @@ mod tests {
                 "{route:?}"
             );
         }
-    }
-
-    /// Compares the table with the paths in the router's `Debug` output, which would include a route that was added
-    /// outside the table.
-    #[test]
-    fn all_routes_come_from_table() {
-        let shown = format!("{:?}", stateless());
-        let (_, paths) = shown.split_once("paths: {").expect("axum shows its paths");
-        let quoted = paths.split('"').skip(1).step_by(2);
-        let paths: BTreeSet<String> = quoted
-            .filter(|text| text.starts_with('/') && !text.contains("__private__axum"))
-            .map(str::to_owned)
-            .collect();
-        let table: BTreeSet<String> = ROUTES.iter().map(|route| route.pattern.to_owned()).collect();
-        assert_eq!(paths, table);
     }
 }

@@ -73,7 +73,7 @@ pub fn serve(
         server: server.clone(),
         locator,
     });
-    let context = ConnectionContext::new(server, &TABLE, http::routes(gateway.clone()), gateway);
+    let context = ConnectionContext::new(server, &TABLE, gateway.clone(), gateway);
     listener::accept(&context, listener, None);
     handle
 }

@@ -1,6 +1,6 @@
 //! Extractors for paths and query strings, which reject invalid input with a problem response.
 
-use axum::extract::{FromRequestParts, Path, Query};
+use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
@@ -8,6 +8,8 @@ use percent_encoding::percent_decode;
 use serde::de::DeserializeOwned;
 
 use super::check_numbers;
+use super::path::{self, PathValues};
+use super::route::PathPattern;
 use crate::codes::ApiError;
 
 /// An extractor for path parameters.
@@ -16,18 +18,11 @@ pub(crate) struct UrlPath<T>(pub T);
 /// An extractor for query parameters.
 pub(crate) struct UrlQuery<T>(pub T);
 
-impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for UrlPath<T> {
+impl<S: AsRef<PathPattern> + Sync, T: PathValues> FromRequestParts<S> for UrlPath<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        match Path::<T>::from_request_parts(parts, state).await {
-            Ok(Path(value)) => Ok(UrlPath(value)),
-            Err(rejection) => Err(ApiError::malformed(format!(
-                "invalid path {:?}: {}",
-                parts.uri.path(),
-                rejection.body_text()
-            ))),
-        }
+        path::parse(state.as_ref(), parts.uri.path()).map(UrlPath)
     }
 }
 
@@ -87,7 +82,7 @@ pub(crate) fn parameter_bytes(uri: &Uri, name: &str) -> Option<Bytes> {
 /// Decodes percent-escapes (RFC 3986, section 2.1). As in the URL standard, a percent sign that does not start a valid
 /// escape is retained.
 pub(crate) fn unescape(text: &[u8]) -> Vec<u8> {
-    percent_decode(text).collect()
+    std::borrow::Cow::from(percent_decode(text)).into_owned()
 }
 
 #[cfg(test)]

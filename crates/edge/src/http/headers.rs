@@ -3,9 +3,7 @@
 //! Ignoring such a header would report success for an operation that the client did not request: an unconditional write,
 //! or a replacement by a patch or a fragment.
 
-use axum::extract::{MatchedPath, Request};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
@@ -26,32 +24,27 @@ const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 /// The route that stores any bytes together with their media type, and never interprets them.
 const BLOBS: &str = "/v1/apps/{app}/blobs";
 
-/// Runs before the handler of every route.
-pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> Response {
-    let (route, method, headers) = (route.as_str(), request.method(), request.headers());
+/// Returns the error response if a request has a header that its route does not implement.
+pub(crate) fn rejection(route: &str, method: &Method, headers: &HeaderMap) -> Option<Response> {
     if let Err(refusal) = check_preconditions(route, method, headers).and_then(|()| check_range(method, headers)) {
-        return refusal.into_response();
+        return Some(refusal.into_response());
     }
-    match check_patch_format(route, method, headers) {
-        Ok(()) => next.run(request).await,
-        Err(refusal) if *method == Method::PATCH => {
-            ([(ACCEPT_PATCH, patch_formats(route).join(", "))], refusal).into_response()
-        }
-        Err(refusal) => refusal.into_response(),
-    }
+    let refusal = check_patch_format(route, method, headers).err()?;
+    let accepted = (*method == Method::PATCH).then(|| [(ACCEPT_PATCH, patch_formats(route).join(", "))]);
+    Some((accepted, refusal).into_response())
 }
 
 /// Rejects a body whose transfer coding the server does not remove (RFC 9112, section 6.1). It must run before a request can be
 /// forwarded, which drops the header.
-pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Response {
+pub(crate) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), ApiError> {
     // Each line is checked separately. Some proxies repeat the header without encoding twice, which every release accepts.
-    let mut lists = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+    let mut lists = headers.get_all(header::TRANSFER_ENCODING).iter();
     if lists.all(|list| is_decoded(list.as_bytes())) {
-        return next.run(request).await;
+        return Ok(());
     }
     let detail = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
          gzip";
-    ApiError::malformed(detail).into_response()
+    Err(ApiError::malformed(detail))
 }
 
 /// Returns whether hyper removes every transfer coding in `list`. It decodes `chunked` once, and `identity` leaves the

@@ -33,7 +33,7 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), ApiEr
     let kind = media_type(declared);
     let declared = declared.to_str().unwrap_or_default();
     let is_accepted = match media {
-        // `headers::check` has already rejected patch formats that the route does not implement.
+        // `headers::rejection` has already rejected patch formats that the route does not implement.
         Media::Json => PLAIN_JSON.contains(&kind.as_str()) || kind.ends_with("+json"),
         Media::Lines => [
             "application/x-ndjson",

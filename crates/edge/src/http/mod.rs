@@ -9,6 +9,7 @@ pub(crate) mod feed;
 pub(crate) mod headers;
 pub(crate) mod json;
 pub(crate) mod media;
+pub(crate) mod path;
 pub(crate) mod problem;
 pub(crate) mod route;
 

@@ -42,7 +42,7 @@ pub(crate) fn raw_response(detail: &str) -> Vec<u8> {
 }
 
 /// Responds to a request whose path matches no route.
-pub(crate) async fn no_such_path(uri: Uri) -> ApiError {
+pub(crate) fn no_such_path(uri: &Uri) -> ApiError {
     ApiError::new(
         Code::NotFound,
         format!(
@@ -53,7 +53,7 @@ pub(crate) async fn no_such_path(uri: Uri) -> ApiError {
 }
 
 /// Responds to a request whose route does not support its method.
-pub(crate) async fn no_such_method(method: Method, uri: Uri) -> ApiError {
+pub(crate) fn no_such_method(method: &Method, uri: &Uri) -> ApiError {
     ApiError::new(
         Code::MethodNotAllowed,
         format!(

@@ -1,11 +1,8 @@
-//! Middleware that routes each request to the cluster that currently serves clients, so that the response reflects all
+//! Routes each request to the cluster that currently serves clients, so that the response reflects all
 //! their writes.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, Method};
-use axum::middleware::Next;
 use axum::response::Response;
 use client::wire::{Code, HERE_HEADER};
 use environment::timeout;
@@ -23,40 +20,41 @@ pub(crate) fn is_local(headers: &HeaderMap) -> bool {
 
 /// Forwards the request to the successor cluster, if there is one. While this cluster is taking over, reads wait until
 /// it has all the writes of the source cluster.
-pub(crate) async fn route_to_serving_cluster(
-    State(router): State<Arc<Router>>,
+///
+/// `run` handles the request in this cluster. It can be called again for a read.
+pub(crate) async fn route_to_serving_cluster<F: Future<Output = Response>>(
+    router: &Router,
+    scope: Scope,
     mut request: Request,
-    next: Next,
+    run: impl Fn(Request) -> F,
 ) -> Result<Response, ApiError> {
-    successor::require_intended(&router, request.headers())?;
-    let scope = router.routes.scope(request.method(), request.uri().path());
     let is_handled_here = match scope {
         Scope::Process | Scope::Local | Scope::Both => true,
         Scope::Serving | Scope::Metadata => is_local(request.headers()),
     };
     if is_handled_here {
-        return Ok(next.run(request).await);
+        return Ok(run(request).await);
     }
     if *request.method() != Method::GET {
         // A write that is handled locally waits in the log until it is decided which cluster serves.
-        return if has_successor(&router) {
-            successor::forward(&router, request).await
+        return if has_successor(router) {
+            Box::pin(successor::forward(router, request)).await
         } else {
-            Ok(next.run(request).await)
+            Ok(run(request).await)
         };
     }
     let allows_stale = scope == Scope::Metadata || requests_stale_read(request.uri().query());
     loop {
         if !allows_stale {
-            up_to_date(&router).await?;
+            up_to_date(router).await?;
         }
-        if has_successor(&router) {
-            return successor::forward(&router, request).await;
+        if has_successor(router) {
+            return Box::pin(successor::forward(router, request)).await;
         }
         let service = &router.cluster.catalog().cluster.service;
         if !successor::is_possible(service) {
-            let response = next.run(request).await;
-            if !has_successor(&router) {
+            let response = run(request).await;
+            if !has_successor(router) {
                 return Ok(response);
             }
             // This node lagged so much that it did not know about the successor when the read began.
@@ -64,8 +62,8 @@ pub(crate) async fn route_to_serving_cluster(
             return Err(ApiError::new(Code::Unavailable, message));
         }
         let (fences, again) = (service.fences, clone_read_request(&request));
-        let response = next.clone().run(request).await;
-        if !has_successor(&router) && (allows_stale || router.cluster.catalog().cluster.service.is_latest(fences)) {
+        let response = run(request).await;
+        if !has_successor(router) && (allows_stale || router.cluster.catalog().cluster.service.is_latest(fences)) {
             return Ok(response);
         }
         // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
@@ -82,8 +80,6 @@ fn clone_read_request(request: &Request) -> Request {
     let mut copy = Request::new(axum::body::Body::empty());
     copy.uri_mut().clone_from(request.uri());
     copy.headers_mut().clone_from(request.headers());
-    // The extensions hold the path parameters that the router extracted.
-    copy.extensions_mut().clone_from(request.extensions());
     copy
 }
 

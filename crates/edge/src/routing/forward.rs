@@ -105,7 +105,7 @@ impl Forward {
             from_peer: parts.headers.contains_key(FORWARDED_HEADER),
             cluster_hops: proxy::hop_count(&parts.headers),
             targets_this_cluster: parts.headers.contains_key(HERE_HEADER),
-            trace: parts.extensions.get::<Arc<RequestTimings>>().cloned(),
+            trace: None,
         }
     }
 

@@ -1,17 +1,17 @@
-//! Middleware that authenticates and authorizes every request. A request that becomes a log entry is authorized again
+//! Authenticates and authorizes every request. A request that becomes a log entry is authorized again
 //! when it is applied.
 
-use axum::extract::{Request, State};
+use axum::body::HttpBody;
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 use machine::{Requester, Right};
 
 use super::authorize;
 use super::revocation::while_allowed;
-use super::route_permission::{PermissionTable, RequestTarget, RoutePermission};
-use crate::authenticator::{self, AuthenticatedClient, TransportInfo};
+use super::route_permission::{RequestTarget, RoutePermission};
+use crate::authenticator::{self, AuthenticatedClient, QuotaPermit, TransportInfo};
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
 use crate::principal::{PRINCIPAL_HEADER, encode_principal};
@@ -19,65 +19,66 @@ use crate::routing::forward::FORWARDED_HEADER;
 use crate::routing::proxy::HOPS_HEADER;
 use crate::service::Api;
 
-/// Authenticates the caller, and rejects the request if the caller lacks permission.
-pub(crate) async fn sign_in(
-    State((api, table)): State<(Api, PermissionTable)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let target = RequestTarget::of(table, &request);
-    let caller = match authenticate(&api, &target, &mut request).await {
-        Ok(Some(caller)) => caller,
-        Ok(None) => return next.run(request).await,
+/// Converts an error of [`authenticate`] to a response.
+pub(crate) fn rejection(error: ApiError) -> Response {
+    if error.code() == Code::Overloaded {
         // Close a connection that exceeds the limit, instead of keeping it alive for another request.
-        Err(refusal) if refusal.code() == Code::Overloaded => return with_connection_close(refusal.into_response()),
-        Err(refusal) => return refusal.into_response(),
-    };
-    let bytes = request.headers().get(header::CONTENT_LENGTH);
-    let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
-    // The quota permit is held until the response is ready.
-    let catalog = api.cluster.catalog();
-    match api.authenticator.quotas.acquire(&caller, 1, bytes, &catalog).await {
-        Ok(_permit) => {
-            let is_safe = request.method().is_safe();
-            let response = next.run(request).await;
-            let authenticator = api.authenticator.clone();
-            if let Some(read) = target
-                .permission()
-                .filter(|permission| is_safe || matches!(permission.right, Right::Query | Right::Read))
-                && let Err(refusal) = authenticator.recheck(&caller, &read)
-            {
-                return refusal.into_response();
-            }
-            while_allowed(response, api.environment.clock.clone(), move || {
-                target
-                    .permission()
-                    .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
-            })
-        }
-        Err(refusal) => refusal.into_response(),
+        return with_connection_close(error.into_response());
     }
+    error.into_response()
+}
+
+/// Waits until the caller's quota admits the request. The permit must be held until the response is ready.
+pub(crate) async fn acquire_quota(
+    api: &Api,
+    caller: &AuthenticatedClient,
+    headers: &HeaderMap,
+) -> Result<Option<QuotaPermit>, ApiError> {
+    let bytes = headers.get(header::CONTENT_LENGTH);
+    let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
+    api.authenticator
+        .quotas
+        .acquire(caller, 1, bytes, &api.cluster.catalog())
+        .await
+}
+
+/// Withholds the result of a read if the caller has lost the permission since [`authenticate`]. A streaming response
+/// ends when that happens later.
+pub(crate) fn recheck(api: &Api, target: &RequestTarget, caller: AuthenticatedClient, response: Response) -> Response {
+    let Some(permission) = target.permission() else {
+        return response;
+    };
+    if (target.method.is_safe() || matches!(permission.right, Right::Query | Right::Read))
+        && let Err(refusal) = api.authenticator.recheck(&caller, &permission)
+    {
+        return refusal.into_response();
+    }
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let (authenticator, target) = (api.authenticator.clone(), target.clone());
+    while_allowed(response, api.environment.clock.clone(), move || {
+        target
+            .permission()
+            .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
+    })
 }
 
 /// Authenticates and authorizes the request, and returns the caller whose quota it counts against. Returns `None` if
 /// another node has already charged the quota, or if no quota applies.
-async fn authenticate(
+pub(crate) async fn authenticate(
     api: &Api,
+    connection: &TransportInfo,
     target: &RequestTarget,
     request: &mut Request,
 ) -> Result<Option<AuthenticatedClient>, ApiError> {
-    let connection = request.extensions().get::<TransportInfo>().cloned();
     let claimed = request.headers_mut().remove(PRINCIPAL_HEADER);
-    let Some(connection) = connection else {
-        return Ok(None);
-    };
     let claimed = claimed.as_ref().map(|claimed| claimed.to_str().unwrap_or_default());
     let authenticator = &api.authenticator;
     // Check the hop count too, because a gateway relays its client's headers and may run on a member's host.
     let is_from_follower =
         request.headers().contains_key(FORWARDED_HEADER) && !request.headers().contains_key(HOPS_HEADER);
-    let member =
-        claimed.and_then(|claimed| authenticator.principal_from_member(&connection, claimed, is_from_follower));
+    let member = claimed.and_then(|claimed| authenticator.principal_from_member(connection, claimed, is_from_follower));
     let is_from_member = member.is_some();
     let caller = match member {
         Some(principal) => AuthenticatedClient {
@@ -101,10 +102,10 @@ async fn authenticate(
                 .await?;
             match claimed {
                 Some(claimed) if is_from_follower => {
-                    authenticator.authenticate_forwarded(&connection, claimed, credential)?
+                    authenticator.authenticate_forwarded(connection, claimed, credential)?
                 }
-                Some(claimed) => authenticator.authenticate_relayed(&connection, claimed, credential)?,
-                None => authenticator.authenticate(&connection, credential)?,
+                Some(claimed) => authenticator.authenticate_relayed(connection, claimed, credential)?,
+                None => authenticator.authenticate(connection, credential)?,
             }
         }
     };
@@ -113,7 +114,7 @@ async fn authenticate(
     if is_from_member {
         connection.mark_authenticated()
     } else {
-        authenticator.count_connection(&connection, &caller)?
+        authenticator.count_connection(connection, &caller)?
     }
     set_principal(request.headers_mut(), &caller.principal)?;
     Ok((!is_from_member).then_some(caller))

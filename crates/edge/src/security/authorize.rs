@@ -6,9 +6,10 @@
 //! Apply checks every write again. It checks only the entry, however, so it cannot protect a handler that reads data or proposes
 //! several entries.
 
-use axum::extract::{Request, State};
+use std::ops::ControlFlow;
+
+use axum::extract::Request;
 use axum::http::{Method, header};
-use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use client::wire::RaiseRequest;
@@ -16,7 +17,7 @@ use machine::manifest::is_name;
 use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Right};
 
 use super::audit::{self, Operation, Rejection};
-use super::route_permission::{PermissionTable, RequestTarget, RoutePermission};
+use super::route_permission::{RequestTarget, RoutePermission};
 use crate::authenticator::{self, AuthenticatedClient};
 use crate::codes::ApiError;
 use crate::documents::collections;
@@ -35,58 +36,56 @@ pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &Authent
     }
 }
 
-/// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
+/// Checks the permissions beyond [`RequestTarget::permission`], for a request that this cluster handles. Returns the
+/// request if its handler may run, or a response that needs no handler.
 pub(crate) async fn authorize_locally(
-    State((api, table)): State<(Api, PermissionTable)>,
+    api: &Api,
+    route: &RequestTarget,
     request: Request,
-    next: Next,
-) -> Result<Response, ApiError> {
-    if !RoutePermission::of(table, &request).is_checked_locally() {
-        return Ok(next.run(request).await);
-    }
-    let (route, principal) = (RequestTarget::of(table, &request), principal_of(request.headers()));
+) -> Result<ControlFlow<Response, Request>, ApiError> {
+    let principal = principal_of(request.headers());
     let caller = principal.caller.as_ref();
     let mut catalog = api.cluster.catalog();
-    if !missing(&route, &catalog, caller).is_empty() {
+    if !missing(route, &catalog, caller).is_empty() {
         // This node may not have applied a grant, a change or a collection yet.
         catalog = api.fresh_catalog().await?.1;
     }
-    let missing = missing(&route, &catalog, caller);
+    let missing = missing(route, &catalog, caller);
     let Some(first) = missing.first() else {
         // While credentials are optional, `access require --dry-run` lists what would be rejected. Skip audited routes,
         // whose handlers record the denial when they propose their entry.
         if !matches!(route.requires, RoutePermission::Audited(..)) {
-            for permission in required(&route, &catalog, caller) {
+            for permission in required(route, &catalog, caller) {
                 api.authenticator.record_denial(&principal, &permission.action());
             }
         }
-        return Ok(next.run(request).await);
+        return Ok(ControlFlow::Continue(request));
     };
     let operation = audited_operation(route.requires, &missing);
     let mut body = Bytes::new();
     if route.requires == RoutePermission::SetCollection {
         // Programs send this request at startup to make sure that their collection exists.
         let name = route.collection().unwrap_or_default();
-        if let Some(response) = collections::confirm_unchanged(&api, &catalog, name, request).await {
-            return Ok(response);
+        if let Some(response) = collections::confirm_unchanged(api, &catalog, name, request).await {
+            return Ok(ControlFlow::Break(response));
         }
     } else if matches!(operation, Some(Operation::RaiseLevel)) {
-        if let Some(request) = dry_run_of_raise(&api, request).await {
-            return Ok(next.run(request).await);
+        if let Some(request) = dry_run_of_raise(api, request).await {
+            return Ok(ControlFlow::Continue(request));
         }
     } else if let Some(operation) = operation {
-        body = audit::read_body(&api, operation, request).await;
+        body = audit::read_body(api, operation, request).await;
     }
     api.authenticator.record_denial(&principal, &first.action());
     if let Some(operation) = operation {
         let rejection = Rejection {
             operation,
-            route: &route,
+            route,
             principal: &principal,
             body,
             catalog: &catalog,
         };
-        rejection.record(&api).await?;
+        rejection.record(api).await?;
     }
     Err(authenticator::permission_error(&principal, &first.action()))
 }

@@ -1,4 +1,4 @@
-//! The middleware that authenticates, authorizes and audits HTTP requests, and the routes that configure access. The
+//! The functions that authenticate, authorize and audit HTTP requests, and the routes that configure access. The
 //! checks of credentials and quotas that all protocols share are in [`crate::authenticator`].
 
 pub(crate) mod access;

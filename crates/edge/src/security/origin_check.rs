@@ -6,11 +6,8 @@ use std::net::IpAddr;
 use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
-use super::confinement::Confinement;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::service::Api;
@@ -30,37 +27,30 @@ pub(crate) enum Recipient {
     Gateway,
 }
 
-/// Middleware that rejects browser requests that another site initiated, and confines every response.
-pub(crate) async fn guard(api: Api, mut request: Request, next: Next) -> Response {
+/// Rejects a browser's request to a node if another site initiated it.
+pub(crate) fn check_at_node(api: &Api, transport: &TransportInfo, request: &Request) -> Result<(), ApiError> {
     let is_node = |host: &str| {
         let catalog = api.cluster.catalog();
         let mut nodes = catalog.cluster.nodes.values();
         nodes.any(|node| is_host_of(host, &node.http_address))
     };
-    let confinement = Confinement::prepare(&mut request);
-    let checked = check(&request, Recipient::Node, &api.allowed_hosts, is_node);
-    let mut response = match checked {
-        Ok(()) => next.run(request).await,
-        Err(error) => error.into_response(),
-    };
-    confinement.apply(response.headers_mut());
-    response
+    check(transport, request, Recipient::Node, &api.allowed_hosts, is_node)
 }
 
 /// Validates a request's origin. See [`OriginInfo::check`] for the parameters.
 pub(crate) fn check(
+    transport: &TransportInfo,
     request: &Request,
     recipient: Recipient,
     allowed: &[String],
     is_node: impl Fn(&str) -> bool,
 ) -> Result<(), ApiError> {
-    let transport = request.extensions().get::<TransportInfo>();
     let origin_info = OriginInfo {
         recipient,
         method: request.method(),
         uri: request.uri(),
         headers: request.headers(),
-        over_loopback: transport.is_some_and(|transport| transport.peer.ip().to_canonical().is_loopback()),
+        over_loopback: transport.peer.ip().to_canonical().is_loopback(),
     };
     origin_info.check(allowed, is_node)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::response::Response;
 use environment::{Clock, Instant};
-use hyper::body::{Body as _, Frame, SizeHint};
+use hyper::body::{Frame, SizeHint};
 
 /// The minimum interval between permission checks.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,9 +20,6 @@ pub(crate) fn while_allowed(
     clock: Arc<dyn Clock>,
     is_allowed: impl Fn() -> bool + Send + 'static,
 ) -> Response {
-    if response.body().size_hint().exact().is_some() {
-        return response;
-    }
     response.map(|body| {
         Body::new(WhileAllowed {
             body,

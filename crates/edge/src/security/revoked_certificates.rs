@@ -10,7 +10,6 @@ use machine::{Catalog, CertificateId, Digest, Index, RevokedCertificate, TimeMs}
 
 use super::authenticate::authorization;
 use super::propagation::{self, CredentialChange};
-use crate::authenticator::TransportInfo;
 use crate::codes::{ApiError, from_rejection};
 use crate::http::check_numbers;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
@@ -18,6 +17,7 @@ use crate::http::extract::UrlPath;
 use crate::routing::forward::Forward;
 use crate::routing::proxy::HOPS_HEADER;
 use crate::routing::successor;
+use crate::service::handler::ClientCertificate;
 use crate::service::{Api, Written};
 
 /// List the revoked certificates
@@ -56,9 +56,11 @@ fn record(revoked: &RevokedCertificate) -> RevocationRecord {
     request_body(content = RevocationRequest, description = "The certificate, or a removed member.", example = json!({"member": "c", "reason": "decommissioned"})),
     responses((status = 200, description = "The revoked certificate.", body = CertificateRevoked), ControlProblems),
 )]
-pub(crate) async fn revoke(api: Api, request: Request) -> Result<Written<CertificateRevoked>, ApiError> {
-    let transport = request.extensions().get::<TransportInfo>();
-    let presented = transport.and_then(|transport| transport.certificate.clone());
+pub(crate) async fn revoke(
+    api: Api,
+    ClientCertificate(presented): ClientCertificate,
+    request: Request,
+) -> Result<Written<CertificateRevoked>, ApiError> {
     let request = api.buffer_json(request, "this body").await?;
     let input: RevocationRequest = request.parse_json("{\"certificate\"} or {\"member\"}")?;
     let certificate = match (&input.certificate, &input.member, &input.identity) {

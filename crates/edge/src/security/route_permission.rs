@@ -1,21 +1,13 @@
 //! The permission that each route requires. It is checked before the request is processed.
 
 use axum::extract::Request;
-use axum::http::Method;
+use axum::http::{Method, Uri};
 use machine::{AUDIT_STREAM, Action, DOCUMENTS, Right};
 
 use super::audit::Operation;
 use crate::http::extract::{parameter_bytes, unescape};
 use crate::http::media::{self, Media};
-use crate::http::route::RouteTable;
-
-/// The route table with its column of permissions.
-#[derive(Clone, Copy)]
-pub(crate) struct PermissionTable {
-    pub routes: &'static RouteTable,
-    /// Invariant: there is one permission for each route, in the same order.
-    pub permissions: &'static [RoutePermission],
-}
+use crate::http::route::{PathPattern, RouteMatch};
 
 /// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,10 +41,6 @@ pub(crate) enum RoutePermission {
 }
 
 impl RoutePermission {
-    pub fn of(table: PermissionTable, request: &Request) -> RoutePermission {
-        route_of(table, request).1
-    }
-
     /// Returns whether the route requires permissions beyond [`RequestTarget::permission`], which the cluster that handles it checks.
     pub fn is_checked_locally(self) -> bool {
         matches!(
@@ -65,16 +53,8 @@ impl RoutePermission {
     }
 }
 
-/// Returns the path template of the request's route, and what the route requires.
-fn route_of(table: PermissionTable, request: &Request) -> (&'static str, RoutePermission) {
-    match table.routes.matched(request) {
-        Some((position, route)) => (route.pattern, table.permissions[position]),
-        // No handler runs for this request. It fails, or the successor authorizes it.
-        None => ("", RoutePermission::To(Right::See)),
-    }
-}
-
 /// The properties of a request that determine which permissions it requires.
+#[derive(Clone)]
 pub(crate) struct RequestTarget {
     pub requires: RoutePermission,
     pub method: Method,
@@ -82,17 +62,22 @@ pub(crate) struct RequestTarget {
     pub is_file: bool,
     /// Whether a collection is to be dropped with its documents.
     pub is_permanent: bool,
-    /// The path parameters, unescaped as a handler receives them.
-    parameters: Vec<(&'static str, String)>,
+    pub uri: Uri,
+    /// The route's pattern, or `None` if the request has no route.
+    pattern: Option<&'static PathPattern>,
+    /// The path parameters, unescaped as a handler receives them. It is empty if the path has no escapes.
+    unescaped: Vec<(&'static str, String)>,
 }
 
 impl RequestTarget {
-    pub fn of(table: PermissionTable, request: &Request) -> RequestTarget {
-        let (path, requires) = route_of(table, request);
-        let parts = path.split('/').zip(request.uri().path().split('/'));
-        let parameters = parts
-            .filter(|(name, _)| name.starts_with('{'))
-            .map(|(name, part)| (name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
+    pub fn new(matched: RouteMatch, requires: RoutePermission, request: &Request) -> RequestTarget {
+        let (pattern, path) = (matched.route.and(matched.path), request.uri().path());
+        let mut unescaped = Vec::new();
+        if let Some(pattern) = pattern.filter(|_| path.contains('%')) {
+            for (name, part) in pattern.parameters(path) {
+                unescaped.push((name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
+            }
+        }
         RequestTarget {
             requires,
             method: request.method().clone(),
@@ -101,13 +86,17 @@ impl RequestTarget {
                 && media::check_media(request.headers(), Media::Json).is_err(),
             is_permanent: requires == RoutePermission::DropCollection
                 && parameter_bytes(request.uri(), "for_good").is_some_and(|value| value != "false"),
-            parameters: parameters.collect(),
+            uri: request.uri().clone(),
+            pattern,
+            unescaped,
         }
     }
 
     fn parameter(&self, name: &str) -> Option<&str> {
-        let parameter = self.parameters.iter().find(|(known, _)| *known == name);
-        parameter.map(|(_, value)| value.as_str())
+        match self.unescaped.iter().find(|(known, _)| *known == name) {
+            Some((_, value)) => Some(value),
+            None => self.pattern?.parameter(self.uri.path(), name),
+        }
     }
 
     /// Returns the path parameter of that name, or else the name itself.
@@ -150,36 +139,20 @@ impl RequestTarget {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use axum::body::{Body, to_bytes};
-    use futures::FutureExt;
-    use hyper::service::Service;
-    use hyper_util::service::TowerToHyperService;
+    use axum::body::Body;
 
     use super::*;
-    use crate::api::routes::{PERMISSIONS, ROUTES, permissions};
+    use crate::api::routes::{PERMISSIONS, ROUTES, TABLE, permission_of};
 
-    async fn describe(request: Request) -> String {
-        let target = RequestTarget::of(permissions(), &request);
+    fn of(method: Method, path: &str) -> String {
+        let matched = TABLE.lookup(&method, path);
+        let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
+        let target = RequestTarget::new(matched, permission_of(matched), &request);
         match target.permission() {
             Some(permission) => permission.to_string(),
             None if target.requires == RoutePermission::Ownership => "the data directory".to_owned(),
             None => "nothing".to_owned(),
         }
-    }
-
-    fn of(method: Method, path: &str) -> String {
-        let paths: BTreeSet<&str> = ROUTES.iter().map(|route| route.pattern).collect();
-        let route = |router: axum::Router, path| router.route(path, axum::routing::any(describe));
-        let router = TowerToHyperService::new(paths.into_iter().fold(axum::Router::new(), route));
-        let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-        let described = async {
-            to_bytes(router.call(request).await.unwrap().into_body(), 100)
-                .await
-                .unwrap()
-        };
-        String::from_utf8(described.now_or_never().unwrap().to_vec()).unwrap()
     }
 
     #[test]

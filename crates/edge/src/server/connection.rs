@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody, to_bytes};
-use axum::http::{StatusCode, Version, header};
+use axum::extract::Request;
+use axum::http::{Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
@@ -15,9 +16,8 @@ use environment::{BoxFuture, Stream, TimedOut, timeout};
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::Service;
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::debug;
 
@@ -30,7 +30,7 @@ use super::unread_body::UnreadBody;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
-use crate::http::route::{Priority, RouteTable};
+use crate::http::route::{Priority, RouteMatch, RouteTable};
 use crate::telemetry::{Counted, SignInFailure};
 use crate::{http, limits};
 
@@ -45,6 +45,17 @@ pub(crate) trait Backend: Send + Sync {
         stream: Box<dyn Stream>,
         transport: TransportInfo,
     ) -> BoxFuture<'_, Result<(), ConnectionError>>;
+}
+
+/// The HTTP routes of a server, with the checks that precede them.
+pub(crate) trait HttpService: Send + Sync {
+    /// Responds to a request on a connection that has a slot. The caller removes the body of a response to `HEAD`.
+    fn respond<'a>(
+        &'a self,
+        transport: &'a TransportInfo,
+        matched: RouteMatch,
+        request: Request,
+    ) -> BoxFuture<'a, Response>;
 }
 
 /// The handler of connections to the Kafka port.
@@ -64,7 +75,7 @@ pub(crate) trait KafkaBackend: Send + Sync {
 pub(crate) struct ConnectionContext {
     pub server: Arc<Server>,
     table: &'static RouteTable,
-    routes: axum::Router,
+    service: Arc<dyn HttpService>,
     backend: Arc<dyn Backend>,
     http: http1::Builder,
 }
@@ -73,7 +84,7 @@ impl ConnectionContext {
     pub fn new(
         server: Arc<Server>,
         table: &'static RouteTable,
-        routes: axum::Router,
+        service: Arc<dyn HttpService>,
         backend: Arc<dyn Backend>,
     ) -> Arc<Self> {
         let mut http = http1::Builder::new();
@@ -85,7 +96,7 @@ impl ConnectionContext {
         Arc::new(ConnectionContext {
             server,
             table,
-            routes,
+            service,
             backend,
             http,
         })
@@ -329,14 +340,13 @@ async fn serve_http(
     // If the certificate has expired already, the client first needs a response that says so.
     let expires = transport.certificate_expires();
     let expires = expires.filter(|_| !server.security.has_expired(expires));
-    let service = HttpService {
+    let state = &HttpConnection {
+        context,
         transport,
-        slot: slot.clone(),
-        server: server.clone(),
-        table: context.table,
-        routes: TowerToHyperService::new(context.routes.clone()),
-        unread: unread.clone(),
+        slot,
+        unread: &unread,
     };
+    let service = service_fn(move |request| state.serve(request));
     let mut connection = context.http.serve_connection(TokioIo::new(stream), service);
     let ended = {
         let stopping = server.stopping.triggered().fuse();
@@ -364,78 +374,68 @@ async fn serve_http(
     Ok(ended?)
 }
 
-type Routes = TowerToHyperService<axum::Router>;
-type Request = hyper::Request<Incoming>;
-
-/// The HTTP service of one connection. It attaches the connection's details to each request, and routes the request
-/// once the connection has a slot.
-struct HttpService {
+/// The state that the requests of one HTTP connection borrow.
+struct HttpConnection<'a> {
+    context: &'a ConnectionContext,
     transport: TransportInfo,
-    slot: Arc<ConnectionSlot>,
-    server: Arc<Server>,
-    table: &'static RouteTable,
-    routes: Routes,
-    unread: UnreadBody,
+    slot: &'a ConnectionSlot,
+    unread: &'a UnreadBody,
 }
 
-impl Service<Request> for HttpService {
-    type Response = Response;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response, Infallible>>;
-
-    fn call(&self, request: Request) -> Self::Future {
-        let version = request.version();
-        let response = self.respond(request);
-        if version != Version::HTTP_10 {
-            return response;
+impl HttpConnection<'_> {
+    async fn serve(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
+        let (is_http_10, is_head) = (request.version() == Version::HTTP_10, request.method() == Method::HEAD);
+        // An HTTP/1.0 connection closes after one response unless the client requests keep-alive, and hyper does not
+        // add `Connection: close` in that case.
+        let is_last = self.context.server.draining.is_triggered()
+            || (is_http_10 && !request.headers().contains_key(header::CONNECTION));
+        let mut request = self.unread.track(request).map(Body::new);
+        let matched = self.context.table.lookup(request.method(), request.uri().path());
+        let mut response = match self.admit(matched, request.body_mut()).await {
+            Ok(()) => self.context.service.respond(&self.transport, matched, request).await,
+            Err(error) => with_connection_close(error.into_response()),
+        };
+        finish_body(&mut response, is_head);
+        // A client can present another certificate only on a new connection.
+        let is_rejected = self.transport.certificate.is_some() && response.status() == StatusCode::UNAUTHORIZED;
+        // Later requests must not reuse a slot that is reserved for operators.
+        if is_last || is_rejected || self.unread.exists() || self.slot.is_reserved() {
+            response = with_connection_close(response);
         }
-        Box::pin(response.map(|response| response.map(for_http_10)))
+        Ok(if is_http_10 { for_http_10(response) } else { response })
+    }
+
+    /// Checks that the connection's certificate has not expired, and waits for a slot if the connection has none.
+    async fn admit(&self, matched: RouteMatch, body: &mut Body) -> Result<(), ApiError> {
+        let server = &self.context.server;
+        if server.security.has_expired(self.transport.certificate_expires()) {
+            let detail = "the client certificate of this connection has expired, so the request had no effect: reconnect \
+                 with a renewed certificate";
+            return Err(ApiError::new(Code::Unavailable, detail));
+        }
+        if self.slot.is_acquired() {
+            return Ok(());
+        }
+        let priority = matched.route.map_or(Priority::Ordinary, |route| route.priority);
+        Box::pin(server.admit_request(self.slot, priority, body)).await
     }
 }
 
-impl HttpService {
-    fn respond(&self, mut request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
-        request.extensions_mut().insert(self.transport.clone());
-        // An HTTP/1.0 connection closes after one response unless the client requests keep-alive, and hyper does not
-        // add `Connection: close` in that case.
-        let is_last = self.server.draining.is_triggered()
-            || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
-        let (request, unread) = (self.unread.track(request), self.unread.clone());
-        if self.server.security.has_expired(self.transport.certificate_expires()) {
-            let detail = "the client certificate of this connection has expired, so the request had no effect: reconnect \
-                 with a renewed certificate";
-            let response = ApiError::new(Code::Unavailable, detail).into_response();
-            return Box::pin(std::future::ready(Ok(with_connection_close(response))));
-        }
-        let has_certificate = self.transport.certificate.is_some();
-        let finish = move |response: Response| {
-            // A client can present another certificate only on a new connection.
-            let is_rejected = has_certificate && response.status() == StatusCode::UNAUTHORIZED;
-            if is_last || is_rejected || unread.exists() {
-                with_connection_close(response)
-            } else {
-                response
-            }
-        };
-        if self.slot.is_acquired() {
-            return Box::pin(self.routes.call(request).map(move |response| response.map(finish)));
-        }
-        let (server, slot, routes) = (self.server.clone(), self.slot.clone(), self.routes.clone());
-        let route = self.table.find(request.method(), request.uri().path());
-        let priority = route.map_or(Priority::Ordinary, |route| route.priority);
-        let mut request = request.map(Body::new);
-        Box::pin(async move {
-            if let Err(refusal) = server.admit_request(&slot, priority, request.body_mut()).await {
-                return Ok(with_connection_close(refusal.into_response()));
-            }
-            let response = routes.call(request).await?;
-            // Close the connection, so that later requests cannot reuse a slot that is reserved for operators.
-            Ok(if slot.is_reserved() {
-                with_connection_close(response)
-            } else {
-                finish(response)
-            })
-        })
+/// Removes the body of a response to `HEAD`, and sets `Content-Length` if no body is sent. hyper sets it otherwise.
+fn finish_body(response: &mut Response, is_head: bool) {
+    if let Some(bytes) = response
+        .body()
+        .size_hint()
+        .exact()
+        .filter(|bytes| is_head || *bytes == 0)
+    {
+        response
+            .headers_mut()
+            .entry(header::CONTENT_LENGTH)
+            .or_insert(bytes.into());
+    }
+    if is_head {
+        *response.body_mut() = Body::empty();
     }
 }
 

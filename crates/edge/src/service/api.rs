@@ -1,13 +1,11 @@
 //! The state that all handlers and services share, and their access to the cluster.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::Request;
 use axum::http::HeaderMap;
-use axum::http::request::Parts;
 use client::wire::{self, Code, Planned};
 use environment::channel::{Semaphore, oneshot};
 use environment::{Environment, timeout};
@@ -29,24 +27,21 @@ use crate::routing::router::{PendingWrite, Routed, Router};
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
 use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
+use crate::telemetry::RequestTimings;
 
 /// A handle to the state that all HTTP handlers share. A handler receives it as an extractor.
 #[derive(Clone)]
-pub(crate) struct Api(pub Arc<ApiState>);
+pub(crate) struct Api {
+    state: Arc<ApiState>,
+    /// The timings of the HTTP request for which this handle was made, if any.
+    timings: Option<Arc<RequestTimings>>,
+}
 
 impl Deref for Api {
     type Target = ApiState;
 
     fn deref(&self) -> &ApiState {
-        &self.0
-    }
-}
-
-impl FromRequestParts<Api> for Api {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(_: &mut Parts, api: &Api) -> Result<Api, Infallible> {
-        Ok(api.clone())
+        &self.state
     }
 }
 
@@ -76,6 +71,21 @@ pub(crate) struct ApiState {
 }
 
 impl Api {
+    pub(crate) fn new(state: ApiState) -> Api {
+        Api {
+            state: Arc::new(state),
+            timings: None,
+        }
+    }
+
+    /// Returns a handle for one HTTP request. A write that it buffers records its stages in `timings`.
+    pub(crate) fn for_request(&self, timings: Arc<RequestTimings>) -> Api {
+        Api {
+            state: self.state.clone(),
+            timings: Some(timings),
+        }
+    }
+
     /// Buffers a write request, so that it can be handled locally or forwarded. `what` describes its body in errors.
     pub(crate) async fn buffer(&self, request: Request, what: &str) -> Result<Forward, ApiError> {
         self.buffer_up_to(request, DOCUMENT_BODY_BYTES_MAX, what).await
@@ -101,7 +111,9 @@ impl Api {
     pub(crate) async fn buffer_with(&self, request: Request, expected: BodyOptions<'_>) -> Result<Forward, ApiError> {
         let (parts, body) = request.into_parts();
         let body = body::read(self, &parts.headers, body, expected).await?;
-        Ok(Forward::new(&parts, body))
+        let mut buffered = Forward::new(&parts, body);
+        buffered.trace.clone_from(&self.timings);
+        Ok(buffered)
     }
 
     /// Proposes a control entry, either locally or through the leader.

@@ -13,6 +13,7 @@
 mod api;
 pub(crate) mod body;
 pub(crate) mod embedded;
+pub(crate) mod handler;
 pub(crate) mod layouts;
 mod leader;
 pub(crate) mod member_query;
@@ -72,7 +73,6 @@ impl RequestContext {
         // several calls, so a call inherits neither the sequence number nor the trace.
         inherited.headers.remove(SESSION_HEADER);
         inherited.headers.remove(SEQUENCE_HEADER);
-        inherited.trace = None;
         RequestContext {
             requester: inherited.principal(),
             idempotency_key: idempotency_key(&parts.headers),

@@ -101,7 +101,7 @@ pub(super) async fn row(
     row.await.map(Json)
 }
 
-/// Returns the application, table and key in a row's path. A key can contain any bytes, but axum's path extractor only
+/// Returns the application, table and key in a row's path. A key can contain any bytes, but [`UrlPath`] only
 /// produces strings.
 pub(crate) fn row_path(uri: &Uri) -> (String, String, Bytes) {
     let [application, table] = [2, 4].map(|segment| String::from_utf8_lossy(&path_bytes(uri, segment)).into_owned());
