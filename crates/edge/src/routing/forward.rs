@@ -1,10 +1,12 @@
 //! Forwarding of a write to the leader, in the form of the original HTTP request.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body as HttpBody;
 use axum::http::request::Parts;
+use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -26,8 +28,8 @@ use crate::telemetry::{Parent, RequestTimings};
 #[derive(Clone)]
 pub(crate) struct Forward {
     pub method: Method,
-    /// The path and query string.
-    pub target: String,
+    pub target: Target,
+    /// All headers of the request. Only [`Forward::forwarded_headers`] may be sent to another node.
     pub headers: HeaderMap,
     pub body: Bytes,
     /// Whether another node forwarded the request to this one.
@@ -38,6 +40,26 @@ pub(crate) struct Forward {
     pub targets_this_cluster: bool,
     /// The trace timings collected for the request.
     pub trace: Option<Arc<RequestTimings>>,
+}
+
+/// The path and query string of a request.
+#[derive(Clone)]
+pub(crate) enum Target {
+    /// The target of the client's request, which shares the connection's buffer.
+    Received(Option<PathAndQuery>),
+    /// The target of a request that a service makes.
+    Built(String),
+}
+
+impl Deref for Target {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        match self {
+            Target::Received(target) => target.as_ref().map_or("/", PathAndQuery::as_str),
+            Target::Built(target) => target,
+        }
+    }
 }
 
 /// The result of forwarding a write.
@@ -83,30 +105,34 @@ const STRIPPED_RESPONSE_HEADERS: [HeaderName; 4] = [
 ];
 
 impl Forward {
-    pub fn new(parts: &Parts, body: Bytes) -> Self {
-        let mut headers = HeaderMap::new();
-        for name in FORWARDED_REQUEST_HEADERS {
-            if let Some(value) = parts.headers.get(&name) {
-                headers.insert(name, value.clone());
-            }
-        }
-        // Without a valid `traceparent`, a new trace starts, so the old trace's state must be dropped.
-        if Parent::of(&parts.headers).is_some() {
-            for state in parts.headers.get_all(TRACESTATE) {
-                headers.append(TRACESTATE, state.clone());
-            }
-        }
-        let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
+    pub fn new(parts: Parts, body: Bytes) -> Self {
         Forward {
-            method: parts.method.clone(),
-            target: target.to_owned(),
-            headers,
+            method: parts.method,
+            target: Target::Received(parts.uri.into_parts().path_and_query),
             body,
             from_peer: parts.headers.contains_key(FORWARDED_HEADER),
             cluster_hops: proxy::hop_count(&parts.headers),
             targets_this_cluster: parts.headers.contains_key(HERE_HEADER),
+            headers: parts.headers,
             trace: None,
         }
+    }
+
+    /// Selects the client's headers that another node receives.
+    pub fn forwarded_headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        for name in FORWARDED_REQUEST_HEADERS {
+            if let Some(value) = self.headers.get(&name) {
+                headers.insert(name, value.clone());
+            }
+        }
+        // Without a valid `traceparent`, a new trace starts, so the old trace's state must be dropped.
+        if Parent::of(&self.headers).is_some() {
+            for state in self.headers.get_all(TRACESTATE) {
+                headers.append(TRACESTATE, state.clone());
+            }
+        }
+        headers
     }
 
     /// Parses the body. `form` describes the expected JSON in error messages.
@@ -156,10 +182,10 @@ impl Forward {
     pub fn to_original_request(&self) -> Result<axum::extract::Request, ApiError> {
         let mut request = axum::extract::Request::builder()
             .method(self.method.clone())
-            .uri(&self.target)
+            .uri(&*self.target)
             .body(HttpBody::from(self.body.clone()))
             .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
-        request.headers_mut().clone_from(&self.headers);
+        *request.headers_mut() = self.forwarded_headers();
         Ok(request)
     }
 
@@ -168,8 +194,8 @@ impl Forward {
         // certificate, or makes it retry over the peer connection.
         let omits_secret =
             to == Destination::Leader && self.principal().caller.is_some_and(|caller| caller.owner.is_some());
-        let passed = self
-            .headers
+        let forwarded = self.forwarded_headers();
+        let passed = forwarded
             .iter()
             .filter(|(name, _)| !omits_secret || **name != header::AUTHORIZATION);
         let as_text = |value: &HeaderValue| value.to_str().unwrap_or_default().to_owned();
@@ -194,7 +220,7 @@ impl Forward {
         }
         HttpRequest {
             method: self.method.clone(),
-            path: self.target.clone(),
+            path: self.target.to_string(),
             headers,
             body: self.body.clone(),
             repeat: Repeat::IfNotDone,
@@ -316,7 +342,7 @@ mod tests {
             let request = axum::http::Request::post("/v1/tokens")
                 .header(header::AUTHORIZATION, "secret")
                 .header(PRINCIPAL_HEADER, crate::principal::encode_principal(&principal));
-            let forward = Forward::new(&request.body(()).unwrap().into_parts().0, Bytes::new());
+            let forward = Forward::new(request.body(()).unwrap().into_parts().0, Bytes::new());
             let request = forward.to_request(&environment::real::environment(), Destination::Leader);
             assert_eq!(
                 request.headers.iter().any(|(_, value)| value == "secret"),
@@ -333,7 +359,7 @@ mod tests {
                 .header(TRACESTATE, "rojo=00f067aa0ba902b7")
                 .header(TRACESTATE, "congo=t61rcWkgMzE");
             let (parts, ()) = request.body(()).unwrap().into_parts();
-            let forward = Forward::new(&parts, Bytes::new());
+            let forward = Forward::new(parts, Bytes::new());
             let request = forward.to_request(&environment::real::environment(), Destination::Leader);
             let states = request.headers.iter().filter(|(name, _)| name == TRACESTATE.as_str());
             states.map(|(_, state)| state.clone()).collect::<Vec<_>>()

@@ -55,7 +55,8 @@ pub(crate) struct PendingWrite {
 
 impl PendingWrite {
     async fn forward(&self, environment: &Environment, to: Destination, address: &str) -> Forwarded {
-        forward::forward(environment, self.time_max, to, address, &self.request).await
+        // The box keeps the HTTP client's large future out of the future of every write.
+        Box::pin(forward::forward(environment, self.time_max, to, address, &self.request)).await
     }
 
     fn record_timing(&self, record: impl FnOnce(&RequestTimings)) {

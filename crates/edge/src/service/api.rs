@@ -111,7 +111,7 @@ impl Api {
     pub(crate) async fn buffer_with(&self, request: Request, expected: BodyOptions<'_>) -> Result<Forward, ApiError> {
         let (parts, body) = request.into_parts();
         let body = body::read(self, &parts.headers, body, expected).await?;
-        let mut buffered = Forward::new(&parts, body);
+        let mut buffered = Forward::new(parts, body);
         buffered.trace.clone_from(&self.timings);
         Ok(buffered)
     }

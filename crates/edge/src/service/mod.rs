@@ -39,7 +39,7 @@ pub(crate) use self::rows::{Page, Scan};
 use crate::codes::ApiError;
 use crate::http::{INDEX_HEADER, NUMBER_MAX};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::routing::forward::Forward;
+use crate::routing::forward::{Forward, Target};
 
 /// The largest forwarded response that is decoded: a reply of the maximum size, in base64, with its envelope.
 const RESPONSE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
@@ -68,7 +68,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestContext {
 
 impl RequestContext {
     fn of(parts: &Parts) -> RequestContext {
-        let mut inherited = Forward::new(parts, Bytes::new());
+        let mut inherited = Forward::new(parts.clone(), Bytes::new());
         // A sequence number identifies one command, and a trace has the stages of one entry. One request can make
         // several calls, so a call inherits neither the sequence number nor the trace.
         inherited.headers.remove(SESSION_HEADER);
@@ -101,7 +101,7 @@ impl RequestContext {
     pub fn call<T: Operation>(&self, input: T) -> Result<Call<T>, ApiError> {
         let encoded = input.encode()?;
         let mut request = self.inherited.clone();
-        (request.method, request.target, request.body) = (encoded.method, encoded.target, encoded.body);
+        (request.method, request.target, request.body) = (encoded.method, Target::Built(encoded.target), encoded.body);
         let headers = &mut request.headers;
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(encoded.media_type));
         if let Some(key) = encoded.idempotency_key {
@@ -273,8 +273,11 @@ mod tests {
     #[test]
     fn call_inherits_only_credentials_and_routing() {
         let request = context().call(Example("a".into(), None)).unwrap().request;
-        let headers = request.headers.iter();
-        let mut headers: Vec<_> = headers.map(|(name, value)| format!("{name}: {value:?}")).collect();
+        let headers = request.forwarded_headers();
+        let mut headers: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| format!("{name}: {value:?}"))
+            .collect();
         headers.sort();
         let expected = [
             r#"authorization: "Bearer secret""#,
