@@ -77,7 +77,7 @@ pub(crate) struct ConnectionContext {
     table: &'static RouteTable,
     service: Arc<dyn HttpService>,
     backend: Arc<dyn Backend>,
-    http: http1::Builder,
+    timer: EnvironmentTimer,
 }
 
 impl ConnectionContext {
@@ -87,18 +87,13 @@ impl ConnectionContext {
         service: Arc<dyn HttpService>,
         backend: Arc<dyn Backend>,
     ) -> Arc<Self> {
-        let mut http = http1::Builder::new();
-        // Disable hyper's `Date` header, because it uses the system clock instead of the environment's clock.
-        http.timer(EnvironmentTimer::new(server.environment.clone()))
-            .header_read_timeout(server.limits.head_time_max)
-            .max_buf_size(limits::HEAD_BYTES_MAX)
-            .auto_date_header(false);
+        let timer = EnvironmentTimer::new(server.environment.clone());
         Arc::new(ConnectionContext {
             server,
             table,
             service,
             backend,
-            http,
+            timer,
         })
     }
 }
@@ -347,7 +342,13 @@ async fn serve_http(
         unread: &unread,
     };
     let service = service_fn(move |request| state.serve(request));
-    let mut connection = context.http.serve_connection(TokioIo::new(stream), service);
+    // Disable hyper's `Date` header, because it uses the system clock instead of the environment's clock.
+    let mut connection = http1::Builder::new()
+        .timer(context.timer.for_connection())
+        .header_read_timeout(server.limits.head_time_max)
+        .max_buf_size(limits::HEAD_BYTES_MAX)
+        .auto_date_header(false)
+        .serve_connection(TokioIo::new(stream), service);
     let ended = {
         let stopping = server.stopping.triggered().fuse();
         let mut served = (&mut connection).fuse();

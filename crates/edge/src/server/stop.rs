@@ -1,8 +1,10 @@
 //! A one-shot broadcast signal.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, Waker};
 
 use environment::channel::Notify;
 use futures::future::{Either, select};
@@ -48,8 +50,21 @@ impl Stop {
         let notified = self.0.notify.notified();
         futures::pin_mut!(notified);
         notified.as_mut().enable();
-        if !self.is_triggered() {
-            notified.await;
-        }
+        // Every connection polls this whenever it wakes, and polling `notified` takes a lock that they all share.
+        let mut registered: Option<Waker> = None;
+        poll_fn(|context| {
+            if self.is_triggered() {
+                return Poll::Ready(());
+            }
+            if registered
+                .as_ref()
+                .is_some_and(|waker| waker.will_wake(context.waker()))
+            {
+                return Poll::Pending;
+            }
+            registered = Some(context.waker().clone());
+            notified.as_mut().poll(context)
+        })
+        .await;
     }
 }

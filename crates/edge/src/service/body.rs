@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, header};
 use bytes::{Bytes, BytesMut};
 use client::wire::Code;
 use environment::timeout;
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use kafka::compression::{self, Budget};
 
@@ -43,6 +44,12 @@ pub(crate) async fn read(
     let mut arrived = BodyBuffer::default();
     let mut before = 0;
     let ended = loop {
+        // A small body usually arrives with the request's head, and then needs no timer.
+        if before == 0
+            && let Some(ended) = arrived.collect(&mut body, bytes_max).now_or_never()
+        {
+            break Ok(ended);
+        }
         match timeout(environment, limits.body_time_max, arrived.collect(&mut body, bytes_max)).await {
             // Extend the timeout as long as a slow client makes enough progress.
             Err(_) if arrived.bytes() - before >= limits::BODY_BYTES_MIN => before = arrived.bytes(),
