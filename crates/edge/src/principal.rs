@@ -1,9 +1,11 @@
 //! The header that carries a request's principal to its handler and to other nodes.
 
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::header::InvalidHeaderValue;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use data_encoding::HEXLOWER;
 use machine::Requester;
 use machine::log::codec::Codec;
+use parking_lot::Mutex;
 
 /// The header that names the principal. Authentication sets it for the handlers on this node. An incoming value is
 /// trusted only from cluster members.
@@ -25,10 +27,27 @@ pub(crate) fn encode_principal(principal: &Requester) -> String {
 }
 
 pub(crate) fn decode_principal(text: &str) -> Option<Requester> {
-    let digits = text.as_bytes().chunks(2).map(|pair| {
-        let pair = std::str::from_utf8(pair).ok()?;
-        u8::from_str_radix(pair, 16).ok()
-    });
-    let bytes: Option<Vec<u8>> = digits.collect();
-    Requester::from_bytes(&bytes?).ok()
+    let pairs = text.as_bytes().chunks(2);
+    let mut bytes = Vec::with_capacity(pairs.len());
+    for pair in pairs {
+        bytes.push(u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?);
+    }
+    Requester::from_bytes(&bytes).ok()
+}
+
+/// The last principal that was encoded for a connection. This saves only the encoding: every request is authenticated.
+#[derive(Debug, Default)]
+pub(crate) struct PrincipalEncoder(Mutex<Option<(Requester, HeaderValue)>>);
+
+impl PrincipalEncoder {
+    /// Returns the value of [`PRINCIPAL_HEADER`].
+    pub fn encode(&self, principal: &Requester) -> Result<HeaderValue, InvalidHeaderValue> {
+        let mut last = self.0.lock();
+        if let Some((_, value)) = last.as_ref().filter(|(known, _)| known == principal) {
+            return Ok(value.clone());
+        }
+        let value = HeaderValue::try_from(encode_principal(principal))?;
+        *last = Some((principal.clone(), value.clone()));
+        Ok(value)
+    }
 }

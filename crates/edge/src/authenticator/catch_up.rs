@@ -5,7 +5,7 @@
 use client::wire::Code;
 use credentials::TokenText;
 use environment::timeout;
-use machine::{Action, Serving};
+use machine::{Action, Digest, Serving};
 
 use super::{AuthenticatedClient, Authenticator, known_token};
 use crate::codes::ApiError;
@@ -20,7 +20,9 @@ impl Authenticator {
     pub async fn catch_up_for_token(&self, token: Option<&str>) -> Result<(), ApiError> {
         self.fetch_key_for(token).await?;
         match token.and_then(|text| TokenText::read(text.trim())) {
-            Some(token) if known_token(&self.cluster.catalog(), &token).is_none() => self.catch_up().await,
+            Some(token) if known_token(&self.cluster.catalog(), Digest(token.hash())).is_none() => {
+                self.catch_up().await
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -362,15 +362,15 @@ fn by_jwt(jwts: &Jwts, text: &str) -> Result<(Caller, Option<TimeMs>), Cause> {
     Ok((caller, Some(TimeMs(holder.expires_ms))))
 }
 
-fn known_token<'a>(catalog: &'a Catalog, token: &TokenText) -> Option<&'a Token> {
-    let hash = Digest(token.hash());
+fn known_token(catalog: &Catalog, hash: Digest) -> Option<&Token> {
     let known = catalog.cluster.access.tokens.get(&TokenId::of(&hash));
     known.filter(|known| known.hash == hash)
 }
 
 fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
-    let id = TokenId::of(&Digest(token.hash()));
-    let Some(known) = known_token(catalog, token) else {
+    let hash = Digest(token.hash());
+    let id = TokenId::of(&hash);
+    let Some(known) = known_token(catalog, hash) else {
         let own = catalog.cluster.id;
         let detail = if token.cluster == own.0 {
             format!("token {id} was revoked or never existed")

@@ -16,6 +16,7 @@ use super::rejections::Rejections;
 use super::{AuthOptions, Cause, QuotaPermit};
 use crate::codes::ApiError;
 use crate::limits::UNAUTHENTICATED_SLOTS_DIVISOR;
+use crate::principal::PrincipalEncoder;
 use crate::telemetry::{EdgeMetrics, SignInFailure};
 
 /// The minimum interval between log messages about rejected credentials.
@@ -27,6 +28,9 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub(crate) struct TransportInfo {
     pub peer: SocketAddr,
+    /// `peer` as text, which the principal of every request contains.
+    peer_text: Arc<str>,
+    pub principal_encoder: Arc<PrincipalEncoder>,
     /// The address that the peer connected to.
     local: SocketAddr,
     /// Whether the connection uses TLS.
@@ -83,7 +87,7 @@ impl TransportInfo {
 
     /// Returns a client on this connection whose identity does not depend on the connection's certificate.
     pub fn client(&self, caller: Option<Caller>, expires: Option<TimeMs>) -> AuthenticatedClient {
-        let from = self.peer.to_string();
+        let from = String::from(&*self.peer_text);
         AuthenticatedClient {
             host: self.peer.ip().to_canonical(),
             is_secure: self.is_secure,
@@ -154,6 +158,8 @@ impl TransportSecurity {
         }
         Some(TransportInfo {
             peer,
+            peer_text: peer.to_string().into(),
+            principal_encoder: Arc::default(),
             local,
             is_secure: false,
             certificate: None,

@@ -110,7 +110,7 @@ fn identify(
         principal = client.principal.name(),
         "identified the client; the cluster checks any token"
     );
-    authenticate::set_principal(request.headers_mut(), &client.principal)
+    authenticate::set_principal(transport, request.headers_mut(), &client.principal)
 }
 
 /// Returns the reason why the gateway is not ready, if any.

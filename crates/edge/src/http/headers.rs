@@ -110,7 +110,7 @@ fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Resu
         let advice = match *method {
             // The media type defines what a PATCH does (RFC 5789, section 2), so an unknown `+json` type is not a merge patch.
             Method::PATCH
-                if !patch_formats(route).contains(&media.as_str()) && !PLAIN_JSON.contains(&media.as_str()) =>
+                if !patch_formats(route).contains(&media.as_ref()) && !PLAIN_JSON.contains(&media.as_ref()) =>
             {
                 "send a JSON merge patch (RFC 7396)"
             }

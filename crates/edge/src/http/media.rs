@@ -1,8 +1,11 @@
 //! Checks of the media type of a request body.
 
-use crate::codes::ApiError;
+use std::borrow::Cow;
+
 use axum::http::{HeaderMap, HeaderValue, header};
 use client::wire::Code;
+
+use crate::codes::ApiError;
 
 /// Media types that mean plain JSON on every route. The last two are what browsers and curl send by default.
 pub(crate) const PLAIN_JSON: [&str; 4] = [
@@ -34,7 +37,7 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), ApiEr
     let declared = declared.to_str().unwrap_or_default();
     let is_accepted = match media {
         // `headers::rejection` has already rejected patch formats that the route does not implement.
-        Media::Json => PLAIN_JSON.contains(&kind.as_str()) || kind.ends_with("+json"),
+        Media::Json => PLAIN_JSON.contains(&kind.as_ref()) || kind.ends_with("+json"),
         Media::Lines => [
             "application/x-ndjson",
             "application/ndjson",
@@ -42,7 +45,7 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), ApiEr
             // The fallback of clients that support none of the types above.
             "application/octet-stream",
         ]
-        .contains(&kind.as_str()),
+        .contains(&kind.as_ref()),
     };
     if is_accepted {
         Ok(())
@@ -75,7 +78,10 @@ pub(crate) fn is_bytes(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the media type of a `Content-Type` value, in lowercase and without parameters.
-pub(crate) fn media_type(value: &HeaderValue) -> String {
-    let text = String::from_utf8_lossy(value.as_bytes());
-    text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+pub(crate) fn media_type(value: &HeaderValue) -> Cow<'_, str> {
+    let kind = value.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
+    match String::from_utf8_lossy(kind) {
+        Cow::Borrowed(text) if !kind.iter().any(u8::is_ascii_uppercase) => text.trim().into(),
+        text => text.trim().to_ascii_lowercase().into(),
+    }
 }

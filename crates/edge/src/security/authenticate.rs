@@ -3,7 +3,7 @@
 
 use axum::body::HttpBody;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 use machine::{Requester, Right};
@@ -14,7 +14,7 @@ use super::route_permission::{RequestTarget, RoutePermission};
 use crate::authenticator::{self, AuthenticatedClient, QuotaPermit, TransportInfo};
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
-use crate::principal::{PRINCIPAL_HEADER, encode_principal};
+use crate::principal::PRINCIPAL_HEADER;
 use crate::routing::forward::FORWARDED_HEADER;
 use crate::routing::proxy::HOPS_HEADER;
 use crate::service::Api;
@@ -116,13 +116,17 @@ pub(crate) async fn authenticate(
     } else {
         authenticator.count_connection(connection, &caller)?
     }
-    set_principal(request.headers_mut(), &caller.principal)?;
+    set_principal(connection, request.headers_mut(), &caller.principal)?;
     Ok((!is_from_member).then_some(caller))
 }
 
 /// Sets the request's principal header, replacing every value that the client sent.
-pub(crate) fn set_principal(headers: &mut HeaderMap, principal: &Requester) -> Result<(), ApiError> {
-    let value = HeaderValue::from_str(&encode_principal(principal));
+pub(crate) fn set_principal(
+    connection: &TransportInfo,
+    headers: &mut HeaderMap,
+    principal: &Requester,
+) -> Result<(), ApiError> {
+    let value = connection.principal_encoder.encode(principal);
     let value = value.map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
     headers.insert(PRINCIPAL_HEADER, value);
     Ok(())

@@ -69,7 +69,8 @@ impl OriginInfo<'_> {
     /// the cluster, and `is_node` returns whether a host name belongs to a node.
     fn check(&self, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), ApiError> {
         let is_allowed = |host: &str| allowed.iter().any(|name| name.eq_ignore_ascii_case(host));
-        let target = self.target_host();
+        let needs_target = self.over_loopback || self.headers.contains_key(header::ORIGIN);
+        let target = needs_target.then(|| self.target_host()).flatten();
         if self.over_loopback
             && let Some(authority) = &target
         {
@@ -133,8 +134,8 @@ impl OriginInfo<'_> {
 
 /// Returns whether `host` is immune to DNS rebinding, because it is an IP address or a `localhost` name (RFC 6761).
 fn is_local(host: &str) -> bool {
-    let host = host.to_ascii_lowercase();
-    host.parse::<IpAddr>().is_ok() || host == "localhost" || host.ends_with(".localhost")
+    let last_label = host.rsplit('.').next().unwrap_or_default();
+    last_label.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok()
 }
 
 /// Removes the brackets of an IPv6 address, and the trailing dot of a fully qualified name.

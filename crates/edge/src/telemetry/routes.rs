@@ -12,7 +12,7 @@ use tracing::{Span, debug, debug_span};
 
 use super::{CompletedCommand, EdgeMetrics, Observer, Parent, RequestTimings};
 use crate::activity::data_requests::DataRequests;
-use crate::http::date::http_date;
+use crate::http::date::date_header;
 use crate::http::headers::FORWARDED_HEADER;
 use crate::http::index_of;
 use crate::http::route::{RouteMatch, Traffic};
@@ -110,7 +110,7 @@ impl Measurement {
 
     /// Records the request's status and duration, and adds the `Date` header. Returns the duration.
     pub fn finish(&self, environment: &Environment, metrics: &EdgeMetrics, response: &mut Response) -> Duration {
-        if let Ok(date) = HeaderValue::from_str(&http_date(environment.clock.wall_ms())) {
+        if let Some(date) = date_header(environment.clock.wall_ms()) {
             response.headers_mut().insert(header::DATE, date);
         }
         let (status, took) = (response.status().as_u16(), environment.clock.now() - self.received);
