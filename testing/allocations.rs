@@ -1,12 +1,12 @@
-// Measures peak memory use, for tests that a length field alone cannot make a decoder allocate. Crates include this
-// file with `#[path]`, in tests only.
+// Measures peak memory use, for tests that a length field alone cannot make a decoder allocate, and counts allocations.
+// Crates include this file with `#[path]`, in tests only, and each uses a part of it.
 
-#![allow(unsafe_code)]
+#![allow(unsafe_code, dead_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// The system allocator, with a per-thread count of allocated bytes.
+/// The system allocator, with a per-thread count of allocations and allocated bytes.
 struct Counting;
 
 #[global_allocator]
@@ -14,6 +14,7 @@ static COUNTING: Counting = Counting;
 
 thread_local! {
     static NOW: Cell<isize> = const { Cell::new(0) };
+    static CALLS: Cell<usize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
@@ -25,15 +26,20 @@ fn count(bytes: isize) {
     });
 }
 
+fn count_call(bytes: isize) {
+    let _ = CALLS.try_with(|calls| calls.set(calls.get() + 1));
+    count(bytes);
+}
+
 // SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
+        count_call(layout.size() as isize);
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
+        count_call(layout.size() as isize);
         unsafe { System.alloc_zeroed(layout) }
     }
 
@@ -43,7 +49,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size as isize - layout.size() as isize);
+        count_call(size as isize - layout.size() as isize);
         unsafe { System.realloc(pointer, layout, size) }
     }
 }
@@ -54,4 +60,17 @@ pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
     PEAK.set(before);
     let result = work();
     (result, usize::try_from(PEAK.get() - before).unwrap_or(0))
+}
+
+/// Returns the number of allocations and reallocations that this thread has made.
+pub fn calls() -> usize {
+    CALLS.get()
+}
+
+/// Runs `work` without adding its allocations to [`calls`].
+pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
+    let before = CALLS.get();
+    let result = work();
+    CALLS.set(before);
+    result
 }

@@ -92,7 +92,7 @@ async fn journal_page_uses_permissions_after_catching_up() {
 }
 
 /// Adds the principal `bob` to the catalog, with the given token and roles.
-fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog {
+pub fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog {
     let (hash, access) = (Digest(token.hash()), &mut catalog.cluster.access);
     let known = Token {
         principal: "bob".into(),

@@ -428,7 +428,7 @@ impl Commands for Fake {
                 self.change_with(|state| state.requests.push(request.clone()));
                 self.gate.acquire().await.unwrap().forget();
             }
-            self.execute(request)
+            crate::allocations::uncounted(|| self.execute(request))
         })
     }
 
@@ -725,7 +725,7 @@ impl Overview for Fake {
     }
 
     fn catalog(&self) -> Arc<Catalog> {
-        Arc::new(self.state.lock().catalog.clone())
+        crate::allocations::uncounted(|| Arc::new(self.state.lock().catalog.clone()))
     }
 
     fn applied(&self, index: Index) -> Pending<'_, ()> {

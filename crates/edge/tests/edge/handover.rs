@@ -30,7 +30,7 @@ fn set(fake: &Arc<Fake>, serving: Serving) {
 }
 
 /// Returns blue, and green, to which it has handed over under change 7 at fence 9.
-async fn both_edges() -> (TestEdge, TestEdge) {
+pub async fn both_edges() -> (TestEdge, TestEdge) {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
     new.fake.change_with(|state| state.catalog.cluster.id = GREEN);
     new.fake.put_row("accounts", "ada", "1");

@@ -1,10 +1,13 @@
 //! Tests of the edge over real sockets, in front of a fake cluster whose responses the tests control.
 
 mod access;
+#[path = "../../../../testing/allocations.rs"]
+mod allocations;
 mod audit;
 mod batch;
 mod broker;
 mod changes;
+mod check_order;
 mod collections;
 mod commands;
 mod console;
@@ -30,6 +33,7 @@ mod owner;
 mod reads;
 mod real_client;
 mod released_names;
+mod request_cost;
 mod routing;
 mod snapshots;
 mod streams;
