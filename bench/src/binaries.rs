@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 
+use crate::processes::output;
 use crate::systems::Programs;
 
 /// The name of the current binary in reports.
@@ -75,10 +76,7 @@ pub fn in_round(binaries: &[Binary], round: usize) -> Vec<&Binary> {
 }
 
 fn version(binary: &Path) -> anyhow::Result<String> {
-    let output = Command::new(binary).arg("--version").output();
-    let output = output.with_context(|| format!("cannot run the baseline {}", binary.display()))?;
-    ensure!(output.status.success(), "{} --version failed", binary.display());
-    let printed = String::from_utf8_lossy(&output.stdout);
+    let printed = output(Command::new(binary).arg("--version"))?;
     let version = printed.split_whitespace().nth(1).map(str::to_owned);
     version.with_context(|| format!("{} --version printed no version", binary.display()))
 }

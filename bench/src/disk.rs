@@ -1,14 +1,15 @@
-//! The disk baselines: loops of one write and one fdatasync, and a plain copy.
+//! Disk use, and the disk baselines: loops of one write and one fdatasync, and a plain copy.
 
-use std::fs::File;
-use std::io::{Read, Write};
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs::{File, Metadata};
+use std::io::{ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 
 /// The size of the test file. It is filled in advance, so that syncs write no metadata.
 const FILE_BYTES: usize = 64 << 20;
@@ -97,17 +98,49 @@ impl SyncTimes {
     }
 }
 
-/// Copies a file to a temporary file under `place`, and syncs it. Returns the number of bytes and the duration.
-pub fn copy(source: &Path, place: &Path) -> anyhow::Result<(u64, Duration)> {
-    let (mut from, mut to) = (File::open(source)?, tempfile::tempfile_in(place)?);
-    let (began, mut buffer, mut bytes) = (Instant::now(), vec![0; 1 << 20], 0);
+/// Returns the time to copy and sync a file of `bytes` bytes under `place`. The source is in the page cache.
+pub fn copy(bytes: u64, place: &Path) -> anyhow::Result<Duration> {
+    let (mut from, mut to) = (tempfile::tempfile_in(place)?, tempfile::tempfile_in(place)?);
+    std::io::copy(&mut std::io::repeat(b'.').take(bytes), &mut from)?;
+    from.sync_all()?;
+    from.rewind()?;
+    let (began, mut buffer) = (Instant::now(), vec![0; 1 << 20]);
     // `std::io::copy` would let some file systems share the blocks instead of writing them.
     while let read @ 1.. = from.read(&mut buffer)? {
         to.write_all(&buffer[..read])?;
-        bytes += read as u64;
     }
     to.sync_all()?;
-    Ok((bytes, began.elapsed()))
+    Ok(began.elapsed())
+}
+
+/// Returns the space that is allocated to the files under the directories. A file with several links counts once.
+pub fn bytes_under(directories: &[PathBuf]) -> anyhow::Result<u64> {
+    let mut inodes = BTreeMap::new();
+    for directory in directories {
+        let files = files_under(directory).with_context(|| format!("cannot list {}", directory.display()))?;
+        inodes.extend(
+            files
+                .iter()
+                .map(|(_, file)| ((file.dev(), file.ino()), file.blocks() * 512)),
+        );
+    }
+    Ok(inodes.values().sum())
+}
+
+/// Lists files recursively, and skips the entries that a server removes meanwhile.
+pub fn files_under(path: &Path) -> std::io::Result<Vec<(PathBuf, Metadata)>> {
+    let metadata = path.symlink_metadata()?;
+    if !metadata.is_dir() {
+        return Ok(vec![(path.to_owned(), metadata)]);
+    }
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(path)? {
+        match files_under(&entry?.path()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            found => files.extend(found?),
+        }
+    }
+    Ok(files)
 }
 
 fn filled_file(place: &Path) -> anyhow::Result<File> {
@@ -120,6 +153,16 @@ fn filled_file(place: &Path) -> anyhow::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hard_links_count_once() {
+        let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let paths = directories.each_ref().map(|directory| directory.path().to_owned());
+        std::fs::write(paths[0].join("file"), [1; 8192]).unwrap();
+        std::fs::hard_link(paths[0].join("file"), paths[1].join("link")).unwrap();
+        assert_eq!(bytes_under(&paths[1..]).unwrap(), 8192);
+        assert_eq!(bytes_under(&paths).unwrap(), 8192);
+    }
 
     #[test]
     fn stall_counts_for_its_duration() {

@@ -1,4 +1,4 @@
-//! Benchmarks. `cargo xtask peers` compares Seachange with etcd and NATS JetStream on this machine in a single run.
+//! Benchmarks. `cargo xtask peers` compares Seachange with etcd, NATS JetStream and PostgreSQL in a single run.
 //! `cargo xtask growth` measures how its cost scales, and its failover, tail latency and background work. Both
 //! can measure a baseline binary in the same run.
 
@@ -11,6 +11,7 @@ mod peers;
 mod processes;
 mod report;
 mod systems;
+mod usage;
 
 use clap::Parser;
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::TcpListener;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 /// The clock ticks per second in /proc (`sysconf(_SC_CLK_TCK)`, which is 100 on every Linux).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -19,6 +20,7 @@ pub struct Process {
     command: Command,
     child: Child,
     log: PathBuf,
+    stop: Option<Command>,
 }
 
 /// A thread of a process.
@@ -40,7 +42,22 @@ impl Process {
             command,
             child,
             log: log.to_path_buf(),
+            stop: None,
         })
+    }
+
+    /// Sets a command that stops the server when this value is dropped.
+    pub fn stopped_by(mut self, stop: Command) -> Process {
+        self.stop = Some(stop);
+        self
+    }
+
+    /// Returns an error if the process has exited.
+    pub fn check_running(&mut self) -> anyhow::Result<()> {
+        match self.child.try_wait()? {
+            Some(status) => bail!("the server stopped with {status}"),
+            None => Ok(()),
+        }
     }
 
     pub fn id(&self) -> u32 {
@@ -105,21 +122,49 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if let Some(stop) = &mut self.stop {
+            let _ = stop.output();
+        }
         self.kill();
     }
 }
 
-/// Returns the CPU seconds that a process has used. `process` is a process id or `self`.
+/// Runs a command to completion, and returns its standard output.
+pub fn output(command: &mut Command) -> anyhow::Result<String> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let output = command.output().with_context(|| format!("cannot run {program}"))?;
+    ensure!(
+        output.status.success(),
+        "{program} failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns the CPU seconds that a process and its exited children have used. `process` is a process id or `self`.
 pub fn processor_seconds(process: &str) -> f64 {
+    // utime, stime, cutime and cstime.
+    stat_sum(process, 14..=17) as f64 / TICKS_PER_SECOND
+}
+
+/// Returns the ids of a process and of its direct children.
+pub fn with_children(parent: u32) -> Vec<u32> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten();
+    let ids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
+    ids.filter(|&id| id == parent || stat_sum(&id.to_string(), 4..=4) == u64::from(parent))
+        .collect()
+}
+
+/// Returns the sum of fields of /proc/PID/stat, which are numbered as in proc(5).
+fn stat_sum(process: &str, fields: RangeInclusive<usize>) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The second field is the name, which may contain spaces and ends at the last parenthesis. utime and stime are
-    // fields 14 and 15.
+    // The second field is the name, which may contain spaces and ends at the last parenthesis.
     let rest = text.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = |nth: usize| {
-        let field = rest.split_ascii_whitespace().nth(nth - 3);
-        field.and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0)
-    };
-    (ticks(14) + ticks(15)) / TICKS_PER_SECOND
+    let selected = rest
+        .split_ascii_whitespace()
+        .skip(fields.start() - 3)
+        .take(fields.count());
+    selected.filter_map(|field| field.parse::<u64>().ok()).sum()
 }
 
 fn field(process: u32, name: &str) -> u64 {
@@ -141,13 +186,22 @@ pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
 }
 
 /// Retries an operation until it succeeds or [`START_MAX`] has passed.
-pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub async fn until<T>(what: &str, ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    until_within(what, START_MAX, ask).await
+}
+
+/// Retries an operation until it succeeds or `limit` has passed.
+pub async fn until_within<T>(
+    what: &str,
+    limit: Duration,
+    mut ask: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let began = Instant::now();
     loop {
         match tokio::time::timeout(Duration::from_secs(5), ask()).await {
             Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) if began.elapsed() > START_MAX => return Err(error.context(what.to_owned())),
-            Err(_) if began.elapsed() > START_MAX => bail!("{what}: no response"),
+            Ok(Err(error)) if began.elapsed() > limit => return Err(error.context(what.to_owned())),
+            Err(_) if began.elapsed() > limit => bail!("{what}: no response"),
             _ => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }

@@ -10,7 +10,7 @@ use crate::binaries::CURRENT;
 /// One benchmark case: a system under one load.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Row {
-    /// The workload: `write`, `batch`, `read` or `leader killed`.
+    /// The workload, such as `write` or `leader killed`.
     pub work: String,
     pub bytes: usize,
     pub in_flight: usize,
@@ -29,6 +29,10 @@ pub struct Sample {
     /// The CPU seconds per million commands, for all three nodes together. The next field is the same for the clients.
     pub nodes_cpu_s_per_million: f64,
     pub clients_cpu_s_per_million: f64,
+    /// The bytes that all nodes together wrote to storage per command.
+    pub written_bytes: f64,
+    /// The snapshots that the first Seachange node completed.
+    pub snapshots: f64,
     /// The highest peak memory of any node.
     pub peak_memory_mib: f64,
 }
@@ -40,6 +44,8 @@ pub struct Report {
     pub setting: BTreeMap<String, String>,
     /// The durability that an acknowledgement guarantees in each system.
     pub syncs: BTreeMap<String, String>,
+    /// The version of each system, and the age of each peer.
+    pub versions: BTreeMap<String, String>,
     pub rows: Vec<(Row, Vec<Sample>)>,
 }
 
@@ -78,8 +84,8 @@ impl Report {
         let medians = self.medians();
         let mut text = String::from(
             "| workload | bytes | in flight | system | per second | Seachange is | p50 ms | p99 ms | p99.9 ms | \
-                 longest gap ms | errors | CPU s/million, nodes | clients | peak MiB per node \
-                 |\n|---|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+                 longest gap ms | errors | CPU µs per command, nodes | clients | bytes written per command, nodes | \
+                 snapshots | peak MiB per node |\n|---|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
         );
         for (row, sample) in &medians {
             let ours = medians.iter().find(|(other, _)| {
@@ -94,9 +100,9 @@ impl Report {
             });
             let _ = writeln!(
                 text,
-                "| {} | {} | {} | {} | {} | {ratio} | {} | {} | {} | {} | {} | {} | {} | {} |",
+                "| {} | {} | {} | {} | {} | {ratio} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",
                 row.work,
-                row.bytes,
+                nothing_for_0(row.bytes as f64, 0),
                 row.in_flight,
                 row.system,
                 match sample.per_second {
@@ -110,6 +116,8 @@ impl Report {
                 sample.errors,
                 nothing_for_0(sample.nodes_cpu_s_per_million, 1),
                 nothing_for_0(sample.clients_cpu_s_per_million, 1),
+                nothing_for_0(sample.written_bytes, 0),
+                nothing_for_0(sample.snapshots, 0),
                 nothing_for_0(sample.peak_memory_mib, 0),
             );
         }
@@ -141,6 +149,8 @@ fn median_sample(samples: &[Sample]) -> Sample {
         errors: of(|sample| sample.errors),
         nodes_cpu_s_per_million: of(|sample| sample.nodes_cpu_s_per_million),
         clients_cpu_s_per_million: of(|sample| sample.clients_cpu_s_per_million),
+        written_bytes: of(|sample| sample.written_bytes),
+        snapshots: of(|sample| sample.snapshots),
         peak_memory_mib: of(|sample| sample.peak_memory_mib),
     }
 }

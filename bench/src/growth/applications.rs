@@ -6,7 +6,8 @@ use client::wire::Manifest;
 use futures::future::try_join_all;
 
 use super::comparison::print_rows;
-use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
+use super::{Arguments, CONNECTIONS, LATENCIES, REST, fill, latencies, mib, restart};
+use crate::disk::bytes_under;
 use crate::load::{self, key, value};
 use crate::processes::Process;
 use crate::report::grouped;
@@ -58,7 +59,7 @@ async fn row(
     tokio::time::sleep(REST).await;
     let (measured, cost) = super::loaded(arguments, cluster, &connections, documents).await?;
     let peak = cluster.peak_memory();
-    let on_disk = bytes_under(&cluster.place().join("0"))?;
+    let on_disk = bytes_under(&[cluster.place().join("0")])?;
     let address = cluster.addresses()[0].clone();
     let began = restart::again(&mut cluster.nodes[0])?;
     restart::ready(&address).await?;

@@ -6,6 +6,7 @@ use super::Arguments;
 use crate::binaries::{self, Binary};
 use crate::report::{grouped, median};
 use crate::systems::{Cluster, Programs};
+use crate::usage::Cost;
 
 /// The named results of a measurement, in the order in which they are printed.
 #[derive(Debug, Default)]
@@ -14,6 +15,14 @@ pub struct Figures(Vec<(String, f64)>);
 impl Figures {
     pub fn add(&mut self, name: impl Into<String>, value: f64) {
         self.0.push((name.into(), value));
+    }
+
+    pub fn add_cost(&mut self, cost: &Cost) {
+        self.add("CPU µs per command, all nodes", cost.servers_cpu_us);
+        self.add("CPU µs per command, load generator", cost.clients_cpu_us);
+        self.add("bytes written per command, all nodes", cost.written_bytes);
+        self.add("measured time, s", cost.length.as_secs_f64());
+        self.add("snapshots in that time, first node", cost.snapshots.unwrap_or(0.0));
     }
 
     /// Returns the median of all values with this name, if there are any.

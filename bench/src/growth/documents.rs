@@ -1,7 +1,8 @@
 use std::time::Instant;
 
 use super::comparison::print_rows;
-use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
+use super::{Arguments, CONNECTIONS, LATENCIES, REST, fill, latencies, mib, restart};
+use crate::disk::bytes_under;
 use crate::load;
 use crate::report::grouped;
 use crate::systems::Cluster;
@@ -40,7 +41,7 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> an
     tokio::time::sleep(REST).await;
     let (measured, cost) = super::loaded(arguments, cluster, &connections, documents).await?;
     let peak = cluster.peak_memory();
-    let on_disk = bytes_under(&cluster.place().join("0"))?;
+    let on_disk = bytes_under(&[cluster.place().join("0")])?;
     let address = cluster.addresses()[0].clone();
     let restarted = restart::until_read(&mut cluster.nodes[0], &address).await?;
     restart::check(&address, documents).await?;

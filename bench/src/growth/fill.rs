@@ -1,8 +1,10 @@
+use std::ops::Range;
+
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt};
 
 use crate::load::{key, value};
-use crate::systems::Connection;
+use crate::systems::{Cluster, Connection, seachange};
 
 /// The number of commands in flight while documents are loaded.
 pub const IN_FLIGHT: usize = 4096;
@@ -30,6 +32,29 @@ pub async fn all_documents(
         writer.await?.context("loading the documents")?;
     }
     Ok(())
+}
+
+/// Overwrites one row per step, in an order that jumps across the table. Any `rows` consecutive steps write each row once.
+pub async fn scattered(connections: &[Connection], steps: Range<u64>, rows: u64, bytes: usize) -> anyhow::Result<()> {
+    // A prime that exceeds the number of rows makes the multiplication a permutation.
+    const STRIDE: u128 = 2_654_435_761;
+    let first = steps.start;
+    let write = move |mut connection: Connection, step: u64| async move {
+        let row = u128::from(first + step) * STRIDE % u128::from(rows);
+        connection.write(&key(row as u64), value(bytes)).await
+    };
+    numbered(connections, steps.end - first, IN_FLIGHT, write).await
+}
+
+/// Opens the ledger's accounts in Seachange or PostgreSQL.
+pub async fn accounts(cluster: &Cluster, count: u64) -> anyhow::Result<()> {
+    if let [Connection::Postgres(connection)] = &cluster.connect(1, true).await?[..] {
+        return connection.open_accounts(count).await;
+    }
+    let connect = |_| seachange::connect(cluster.addresses()).map(Connection::Seachange);
+    let connections: Vec<_> = (0..super::CONNECTIONS).map(connect).collect::<Result<_, _>>()?;
+    let open = |connection: Connection, number| async move { connection.seachange()?.open_account(&key(number)).await };
+    numbered(&connections, count, IN_FLIGHT, open).await
 }
 
 /// Runs `write` once for each number below `count`, spread over the connections, with `in_flight` in total at a time.

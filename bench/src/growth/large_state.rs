@@ -1,17 +1,19 @@
-//! Throughput, snapshot writes and memory with a large table, for blind writes and for read-modify-write commands.
+//! Throughput, cost and memory with a large table, for blind writes and for read-modify-write commands.
 
 use std::time::{Duration, Instant};
 
 use super::comparison::{Figures, compare, on_cluster};
-use super::snapshots::Snapshots;
 use super::{Arguments, CONNECTIONS, FULL_LOAD, REST, fill, mib, ms, restart, without_errors};
 use crate::binaries::CURRENT;
-use crate::load::{self, Load, Measured, Work, key};
+use crate::load::{self, Load, Measured, Work};
 use crate::report::grouped;
-use crate::systems::{Cluster, Connection};
+use crate::systems::Cluster;
+use crate::usage;
 
 /// The flag that sets the memory budget for the last measurement. Release 0.2.0 does not have it.
 const BUDGET: [&str; 2] = ["--memory-bytes", "512MiB"];
+/// The longest duration of the loads on the small state and with the budget.
+const SHORT_SECONDS: u64 = 30;
 
 /// The options of the large state benchmark.
 #[derive(Debug, clap::Args)]
@@ -22,10 +24,10 @@ pub struct LargeState {
     /// large-state: number of rows in the small state
     #[arg(long, default_value_t = load::KEYS, value_parser = clap::value_parser!(u64).range(2..))]
     small_rows: u64,
-    /// large-state: minimum duration of each load in seconds
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    /// large-state: minimum duration of the load on the large state in seconds
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..))]
     large_seconds: u64,
-    /// large-state: the load on the large state continues until two snapshots have begun, for at most this many seconds
+    /// large-state: the load on the large state continues until two snapshots are complete, for at most this many seconds
     #[arg(long, default_value_t = 600)]
     large_seconds_max: u64,
     /// large-state: workloads to measure
@@ -76,10 +78,10 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
 async fn measure_small(arguments: &Arguments, workload: Workload, cluster: &Cluster) -> anyhow::Result<Measured> {
     let options = &arguments.large_state;
     let connections = cluster.connect(CONNECTIONS, true).await?;
-    workload.fill(arguments, &connections, options.small_rows).await?;
+    workload.fill(arguments, cluster, options.small_rows).await?;
     let (load, length) = (
         workload.load(arguments, options.small_rows),
-        Duration::from_secs(options.large_seconds),
+        Duration::from_secs(options.large_seconds.min(SHORT_SECONDS)),
     );
     let measured = load::run(load, length, &connections, async || ()).await?;
     without_errors(&measured)?;
@@ -94,38 +96,26 @@ async fn measure_large(
 ) -> anyhow::Result<Figures> {
     let options = &arguments.large_state;
     let connections = cluster.connect(CONNECTIONS, true).await?;
-    let mut snapshots = Snapshots::of_first_node(cluster)?;
-    tokio::select! {
-        filled = workload.fill(arguments, &connections, options.large_rows) => filled?,
-        watched = snapshots.watch_until(|_| false) => watched?,
-    }
-    let (before, began) = (snapshots.begun(), Instant::now() + load::WARM_UP);
-    let is_done = |begun| {
-        let seconds = began.elapsed().as_secs();
-        seconds >= options.large_seconds && (begun >= before + 2 || seconds >= options.large_seconds_max)
-    };
-    // The watch includes the warm-up, or a snapshot that begins in it would be noticed late.
-    let (stop, stopped) = tokio::sync::oneshot::channel();
-    let watch = async {
-        let watched = snapshots.watch_until(is_done).await;
-        let _ = stop.send(());
-        watched.map(|()| began.elapsed())
+    workload.fill(arguments, cluster, options.large_rows).await?;
+    let wait = async || {
+        let (enough, began) = (cluster.snapshots().await?.map(|before| before + 2.0), Instant::now());
+        tokio::time::sleep(Duration::from_secs(options.large_seconds)).await;
+        while began.elapsed().as_secs() < options.large_seconds_max && cluster.snapshots().await? < enough {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
     };
     let load = workload.load(arguments, options.large_rows);
-    let until_stopped = async || stopped.await.unwrap_or_default();
-    let (measured, length) = tokio::join!(load::run(load, Duration::ZERO, &connections, until_stopped), watch);
-    let (measured, length) = (measured?, length?);
+    let (measured, cost) = usage::measure_during(cluster, load, &connections, wait).await?;
     without_errors(&measured)?;
 
     let mut figures = Figures::default();
     figures.add("commands per second, small state", small.per_second);
     figures.add("commands per second, large state", measured.per_second);
+    figures.add_cost(&cost);
     figures.add("large state relative to small", measured.per_second / small.per_second);
     figures.add("longest gap, large state, ms", ms(measured.longest_gap));
     figures.add("peak resident memory per node, MiB", mib(cluster.peak_memory()) as f64);
-    figures.add("duration of the load on the large state, s", length.as_secs_f64());
-    figures.add("snapshots begun during that load", (snapshots.begun() - before) as f64);
-    snapshots.add_figures(&mut figures).await?;
     Ok(figures)
 }
 
@@ -149,7 +139,7 @@ async fn measure_with_budget(
         in_flight: FULL_LOAD,
         ..workload.load(arguments, options.large_rows)
     };
-    let length = Duration::from_secs(options.large_seconds);
+    let length = Duration::from_secs(options.large_seconds.min(SHORT_SECONDS));
     let measured = load::run(load, length, &connections, async || ()).await?;
     without_errors(&measured)?;
     let name = |figure: &str| format!("budget of {}, full load: {figure}", BUDGET[1]);
@@ -160,15 +150,12 @@ async fn measure_with_budget(
 }
 
 impl Workload {
-    async fn fill(self, arguments: &Arguments, connections: &[Connection], rows: u64) -> anyhow::Result<()> {
+    async fn fill(self, arguments: &Arguments, cluster: &Cluster, rows: u64) -> anyhow::Result<()> {
         match self {
-            Workload::Blind => fill::all_documents(connections, 1, rows, arguments.bytes).await?,
-            Workload::Ledger => {
-                let open = |connection: Connection, number| async move {
-                    connection.seachange()?.open_account(&key(number)).await
-                };
-                fill::numbered(connections, rows, fill::IN_FLIGHT, open).await?;
+            Workload::Blind => {
+                fill::all_documents(&cluster.connect(CONNECTIONS, true).await?, 1, rows, arguments.bytes).await?
             }
+            Workload::Ledger => fill::accounts(cluster, rows).await?,
         }
         tokio::time::sleep(REST).await;
         Ok(())

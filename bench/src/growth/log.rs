@@ -1,7 +1,8 @@
 use std::time::{Duration, Instant};
 
 use super::comparison::print_rows;
-use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
+use super::{Arguments, CONNECTIONS, LATENCIES, REST, fill, latencies, mib, restart};
+use crate::disk::bytes_under;
 use crate::load;
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
@@ -42,7 +43,7 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> any
     super::without_errors(&measured)?;
     let (first, last) = pace.first_and_last(PART);
     let peak = cluster.peak_memory();
-    let on_disk = bytes_under(&cluster.place().join("0"))?;
+    let on_disk = bytes_under(&[cluster.place().join("0")])?;
     let address = cluster.addresses()[0].clone();
     let (entries, kept) = entries(&address).await?;
     let restarted = restart::until_read(&mut cluster.nodes[0], &address).await?;

@@ -3,10 +3,12 @@
 
 mod applications;
 mod background;
+mod backup;
+mod capacity;
 mod comparison;
 mod documents;
 mod failover;
-mod fill;
+pub mod fill;
 mod large_state;
 mod learner;
 mod log;
@@ -14,12 +16,14 @@ pub mod loopback;
 mod network;
 mod queue;
 mod restart;
-mod snapshots;
+mod scans;
+mod space;
 mod stages;
 mod streams;
 mod tail;
+mod throughput;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
@@ -39,6 +43,8 @@ const NODES: usize = 3;
 const FULL_LOAD: usize = 1024;
 /// The size of a value in [`writes`], which is the same as in the comparison with the peers.
 const WRITE_BYTES: usize = 256;
+/// The time that one operation on a large state may take, such as a snapshot or a catch-up.
+const WAIT_MAX: Duration = Duration::from_secs(1800);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Benchmark {
@@ -54,9 +60,9 @@ enum Benchmark {
     Streams,
     /// The pause after the leader is killed, and elections under load
     Failover,
-    /// Throughput, snapshot writes and memory with a large table
+    /// Throughput, cost and memory with a large table
     LargeState,
-    /// Tail latency and gaps at half of the peak load
+    /// Tail latency and gaps at half of the baseline's peak load
     Tail,
     /// A table move and an index backfill, with and without clients
     Background,
@@ -66,6 +72,29 @@ enum Benchmark {
     Stages,
     /// Latency and throughput with a delay between nodes; needs root and vde-wirefilter
     Network,
+    /// Sustained writes of 256 bytes, 1 in flight
+    #[value(name = "writes-1")]
+    Writes1,
+    /// Sustained writes of 256 bytes, 64 in flight
+    #[value(name = "writes-64")]
+    Writes64,
+    /// Sustained writes of 256 bytes, 1,024 in flight
+    #[value(name = "writes-1024")]
+    Writes1024,
+    /// Sustained writes of 4 KiB, 256 in flight
+    LargeValues,
+    /// Single HTTP commands on one node
+    Http,
+    /// Scans of ten rows from random keys
+    Scans,
+    /// The rate at which due timers fire
+    Timers,
+    /// Disk use after ten overwrites of each row
+    Space,
+    /// The size of a backup snapshot after changing 1% of the rows
+    Backup,
+    /// Loading, a restart, a snapshot and a learner with 100 million rows in a memory budget
+    Capacity,
 }
 
 /// The options of the benchmarks.
@@ -73,10 +102,10 @@ enum Benchmark {
 pub struct Arguments {
     #[command(flatten)]
     binaries: BinaryFlags,
-    /// Benchmarks to run (default: all)
+    /// Benchmarks to run (default: all except backup and capacity, which need tens of gigabytes)
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
-    /// Number of rounds of the benchmarks from failover to network; the report shows the medians
+    /// Number of rounds of the benchmarks from failover onwards; the report shows the medians
     #[arg(long, default_value_t = 1)]
     rounds: usize,
     /// Package directory of the application that receives the writes
@@ -122,9 +151,9 @@ pub struct Arguments {
     /// Number of commands in flight during a measurement
     #[arg(long, default_value_t = 256)]
     in_flight: usize,
-    /// Duration of each measurement in seconds
-    #[arg(long, default_value_t = 5.0)]
-    seconds: f64,
+    /// Duration of each measurement in seconds (default: 60 from writes-1 onwards, and otherwise 5)
+    #[arg(long)]
+    seconds: Option<f64>,
     #[command(flatten)]
     failover: failover::Failover,
     #[command(flatten)]
@@ -137,6 +166,14 @@ pub struct Arguments {
     learner: learner::Learner,
     #[command(flatten)]
     network: network::Network,
+    #[command(flatten)]
+    scans: scans::Scans,
+    #[command(flatten)]
+    space: space::Space,
+    #[command(flatten)]
+    backup: backup::Backup,
+    #[command(flatten)]
+    capacity: capacity::Capacity,
 }
 
 /// Runs the selected benchmarks, and prints each row as soon as it is measured.
@@ -159,6 +196,16 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Benchmark::Learner => learner::run(arguments).await?,
             Benchmark::Stages => stages::run(arguments).await?,
             Benchmark::Network => network::run()?,
+            Benchmark::Writes1 => throughput::run(arguments, WRITE_BYTES, 1).await?,
+            Benchmark::Writes64 => throughput::run(arguments, WRITE_BYTES, 64).await?,
+            Benchmark::Writes1024 => throughput::run(arguments, WRITE_BYTES, 1024).await?,
+            Benchmark::LargeValues => throughput::run(arguments, 4096, 256).await?,
+            Benchmark::Http => throughput::run_http(arguments).await?,
+            Benchmark::Timers => scans::run_timers(arguments).await?,
+            Benchmark::Scans => scans::run(arguments).await?,
+            Benchmark::Space => space::run(arguments).await?,
+            Benchmark::Backup => backup::run(arguments).await?,
+            Benchmark::Capacity => capacity::run(arguments).await?,
         }
     }
     Ok(())
@@ -175,6 +222,7 @@ impl Arguments {
             return Ok(self.only.clone());
         }
         let mut all = Benchmark::value_variants().to_vec();
+        all.retain(|benchmark| !matches!(benchmark, Benchmark::Backup | Benchmark::Capacity));
         if let Err(error) = network::check_prerequisites() {
             println!("SKIPPED network: {error:#}");
             all.retain(|&benchmark| benchmark != Benchmark::Network);
@@ -195,7 +243,12 @@ impl Arguments {
     }
 
     fn length(&self) -> Duration {
-        Duration::from_secs_f64(self.seconds)
+        Duration::from_secs_f64(self.seconds.unwrap_or(5.0))
+    }
+
+    /// Returns the duration of a measurement that should include compactions and snapshots.
+    fn sustained_length(&self) -> Duration {
+        Duration::from_secs_f64(self.seconds.unwrap_or(60.0))
     }
 }
 
@@ -266,18 +319,4 @@ fn processor_per_million(cluster: &Cluster, before: f64, commands: f64) -> f64 {
 
 fn mib(bytes: u64) -> u64 {
     bytes >> 20
-}
-
-fn bytes_under(directory: &Path) -> anyhow::Result<u64> {
-    let mut bytes = 0;
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        bytes += match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes_under(&entry.path())?,
-            Ok(metadata) => metadata.len(),
-            // Compaction has removed the file in the meantime.
-            Err(_) => 0,
-        };
-    }
-    Ok(bytes)
 }

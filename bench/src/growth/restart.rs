@@ -4,11 +4,13 @@ use anyhow::{Context, bail};
 use client::{Admin, Options};
 
 use crate::load::key;
-use crate::processes::{Process, until};
+use crate::processes::{Process, until_within};
 use crate::systems::seachange;
 
 /// The time that a node may take to verify all data on its disk.
 const CHECK_MAX: Duration = Duration::from_secs(300);
+/// The time that a node with a large state may take to become ready.
+const RESTART_MAX: Duration = Duration::from_secs(600);
 
 /// Kills and restarts a node, and returns the time until a linearizable read through it succeeds.
 pub async fn until_read(node: &mut Process, address: &str) -> anyhow::Result<Duration> {
@@ -34,7 +36,10 @@ pub async fn ready(address: &str) -> anyhow::Result<()> {
 /// Waits until the node reports that it is ready.
 pub async fn said_ready(address: &str) -> anyhow::Result<()> {
     let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
-    until("waiting for the restarted node", async || Ok(admin.ready().await?)).await?;
+    until_within("waiting for the restarted node", RESTART_MAX, async || {
+        Ok(admin.ready().await?)
+    })
+    .await?;
     Ok(())
 }
 

@@ -1,6 +1,8 @@
-//! Tail latency and gaps at half of the peak load, beside the longest sync of a bare loop on the same disk.
+//! Tail latency and gaps at half of the baseline's peak load, beside a bare sync loop on the same disk.
 
 use std::time::Duration;
+
+use anyhow::Context;
 
 use super::comparison::{Figures, compare, on_cluster};
 use super::{Arguments, CONNECTIONS, FULL_LOAD, NODES, REST, ms, without_errors, writes};
@@ -24,30 +26,44 @@ pub struct Tail {
 }
 
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    // Both binaries receive the same load. Without a baseline, the last binary is the current one.
+    let reference = arguments.binaries.binaries()?.pop().context("there is no binary")?;
+    let programs = reference.programs(&arguments.application);
+    let peak = on_cluster(arguments, &programs, NODES, async |cluster| {
+        saturate(arguments, cluster).await
+    })
+    .await?;
     let title = format!(
-        "Tail latency: {} s at half of each binary's peak",
-        arguments.tail.tail_seconds
+        "Tail latency: {} s at half of the peak of {}",
+        arguments.tail.tail_seconds, reference.name
     );
     compare(arguments, &title, async |binary| {
         let programs = binary.programs(&arguments.application);
         on_cluster(arguments, &programs, NODES, async |cluster| {
-            measure(arguments, cluster).await
+            measure(arguments, cluster, peak / 2.0).await
         })
         .await
     })
     .await
 }
 
-async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Figures> {
+/// Returns the commands per second under full load.
+async fn saturate(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<f64> {
+    let connections = cluster.connect(CONNECTIONS, true).await?;
+    let peak = load::run(writes(FULL_LOAD), arguments.length(), &connections, async || ()).await?;
+    without_errors(&peak)?;
+    Ok(peak.per_second)
+}
+
+async fn measure(arguments: &Arguments, cluster: &Cluster, per_second: f64) -> anyhow::Result<Figures> {
+    let peak = saturate(arguments, cluster).await?;
     let connections = cluster.connect(CONNECTIONS, true).await?;
     let full = writes(FULL_LOAD);
-    let peak = load::run(full, arguments.length(), &connections, async || ()).await?;
-    without_errors(&peak)?;
     tokio::time::sleep(REST).await;
 
     let paced = Paced {
         work: full.work,
-        per_second: peak.per_second / 2.0,
+        per_second,
         keys: full.keys,
     };
     let before = counters(cluster).await?;
@@ -58,14 +74,14 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
     let syncs = probe.finish()?;
 
     let mut figures = Figures::default();
-    figures.add("peak, commands per second", peak.per_second);
+    figures.add("peak, commands per second", peak);
     figures.add("open loop, commands per second", measured.per_second);
     for (name, part) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("maximum", 1.0)] {
         figures.add(format!("{name}, ms"), ms(measured.quantile(part)));
     }
     figures.add(
-        "p99.9 relative to p50",
-        ms(measured.quantile(0.999)) / ms(measured.quantile(0.5)),
+        "p99.9 relative to a bare sync's",
+        ms(measured.quantile(0.999)) / ms(syncs.wait_quantile(0.999)),
     );
     figures.add("longest gap, ms", ms(measured.longest_gap));
     figures.add("p99.9 of the wait for a bare sync, ms", ms(syncs.wait_quantile(0.999)));

@@ -5,8 +5,9 @@ mod pace;
 mod paced;
 mod worker;
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -39,6 +40,8 @@ pub enum Work {
     Transfer,
     /// Sets a property of a row of apps/resources-1.
     SetProperty,
+    /// Reads ten consecutive rows in a command of the scan benchmark's application.
+    Scan,
 }
 
 /// The parameters of a load.
@@ -147,7 +150,26 @@ pub fn key(number: u64) -> String {
     format!("{number:016x}")
 }
 
-/// Returns a value that is `bytes` long together with its key.
+/// Returns a value that is `bytes` long together with its key. Successive values are different random bytes, so that a
+/// system can neither compress them nor skip an overwrite.
 pub fn value(bytes: usize) -> Bytes {
-    Bytes::from(vec![b'.'; bytes - KEY_BYTES])
+    const POOL_BYTES: usize = 1 << 20;
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    static POOL: LazyLock<Vec<u8>> = LazyLock::new(|| {
+        let random = RandomState::new();
+        (0..POOL_BYTES / 8)
+            .flat_map(|number| random.hash_one(number).to_le_bytes())
+            .collect()
+    });
+    let length = bytes - KEY_BYTES;
+    let start = NEXT.fetch_add(length | 1, Ordering::Relaxed) % POOL_BYTES;
+    match POOL.get(start..start + length) {
+        Some(slice) => Bytes::from_static(slice),
+        None => POOL[start..]
+            .iter()
+            .chain(POOL.iter().cycle())
+            .take(length)
+            .copied()
+            .collect(),
+    }
 }

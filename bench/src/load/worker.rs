@@ -94,7 +94,7 @@ impl Worker {
             shared,
             work,
             keys,
-            random: 0x9e37_79b9_7f4a_7c15 ^ (number as u64 + 1),
+            random: 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(number as u64 + 1),
         }
     }
 
@@ -161,7 +161,7 @@ impl Worker {
         let mut connection = self.connection.clone();
         let count = match self.work {
             Work::Write { batch, .. } => batch,
-            Work::Read | Work::Transfer | Work::SetProperty => 1,
+            Work::Read | Work::Transfer | Work::SetProperty | Work::Scan => 1,
         };
         let mut keys: Vec<String> = (0..count).map(|_| self.key()).collect();
         if self.work == Work::Transfer {
@@ -178,8 +178,9 @@ impl Worker {
                     Some(key) => connection.read(key).await,
                     None => Ok(()),
                 },
-                (Work::Transfer, keys) => {
-                    Box::pin(async { connection.seachange()?.transfer(&keys[0], &keys[1]).await }).await
+                (Work::Transfer, keys) => connection.transfer(&keys[0], &keys[1]).await,
+                (Work::Scan, keys) => {
+                    Box::pin(async { connection.seachange()?.apply("bench", "scan", keys[0].clone()).await }).await
                 }
                 (Work::SetProperty, keys) => {
                     Box::pin(async { connection.seachange()?.set_property(&keys[0]).await }).await

@@ -1,6 +1,8 @@
-//! `cargo xtask peers`: compares Seachange with etcd and NATS JetStream.
+//! `cargo xtask peers`: compares Seachange with etcd, NATS JetStream and PostgreSQL.
 
+mod requests;
 mod summary;
+mod versions;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,12 +10,12 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 
-use crate::binaries::{self, Binary, BinaryFlags};
+use crate::binaries::{self, Binary, BinaryFlags, CURRENT};
 use crate::load::{self, KEYS, Load, Work};
-use crate::processes::{self, processor_seconds};
+use crate::processes;
 use crate::report::{Report, Row, Sample};
 use crate::systems::{self, Cluster, Connection, Programs, System};
-use crate::{chart, disk};
+use crate::{chart, disk, usage};
 
 /// The number of requests in flight in the failover benchmark.
 const KILLED_IN_FLIGHT: usize = 64;
@@ -34,27 +36,52 @@ pub struct Arguments {
     /// and synced NATS, and print the ratios
     #[arg(long, conflicts_with_all = ["in_flight", "bytes", "works"])]
     summary: bool,
+    /// Measure only ledger transfers, over the client protocol and HTTP, beside the baseline and PostgreSQL
+    #[arg(long, conflicts_with_all = ["summary", "http", "in_flight", "bytes", "works"])]
+    ledger: bool,
+    /// Measure only single writes over HTTP, beside the baseline and etcd's HTTP gateway
+    #[arg(long, conflicts_with_all = ["summary", "in_flight", "works"])]
+    http: bool,
+    /// --ledger and --http: numbers of clients, each with one request in flight
+    #[arg(long, value_delimiter = ',', default_value = "16,64,256")]
+    clients: Vec<usize>,
+    /// --ledger: number of accounts
+    #[arg(long, default_value_t = KEYS, value_parser = clap::value_parser!(u64).range(2..))]
+    accounts: u64,
+    /// --ledger: number of accounts that the hot workload uses
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(2..))]
+    hot_accounts: u64,
+    /// Path of the PostgreSQL server binary, or its name on PATH
+    #[arg(long, default_value = "postgres")]
+    postgres: PathBuf,
+    /// Release month of a peer's version, for its age in the report
+    #[arg(long, value_name = "PROGRAM-VERSION=YYYY-MM")]
+    released: Vec<versions::Release>,
     /// Package directory of the application that receives the writes
-    #[arg(long, default_value = "apps/bench-1")]
+    #[arg(
+        long,
+        default_value = "apps/bench-1",
+        default_value_if("ledger", "true", "apps/ledger-1")
+    )]
     application: PathBuf,
     /// Path of the etcd binary
-    #[arg(long)]
+    #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
     /// Path of the NATS server binary
-    #[arg(long)]
+    #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// Directory for the servers' data, on the disk to be measured
     #[arg(long)]
     place: PathBuf,
-    /// Directory for the results, peers.json and peers.svg
+    /// Directory for the results, peers.json and peers.svg, or ledger.json, or http.json
     #[arg(long)]
     out: PathBuf,
     /// Number of rounds; the report shows the medians
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Duration of each measurement in seconds
-    #[arg(long, default_value_t = 4.0)]
-    seconds: f64,
+    /// Duration of each measurement in seconds (default: 60 with --summary, --ledger or --http, and otherwise 4)
+    #[arg(long)]
+    seconds: Option<f64>,
     /// Numbers of requests in flight
     #[arg(long, value_delimiter = ',', default_value = "1,64,256,1024")]
     in_flight: Vec<usize>,
@@ -68,7 +95,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 4)]
     connections: usize,
     /// Systems to measure: seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync, nats (default: all);
-    /// seachange includes the baseline
+    /// with --ledger or --http, seachange-http, etcd-http, postgres; seachange and seachange-http include the baseline
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// Workloads to run: idle, write, batch, read, fetch, kill (default: all)
@@ -91,13 +118,22 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.out)?;
     let binaries = arguments.binaries.binaries()?;
     let mut report = setting(arguments);
+    let subjects = arguments.subjects(&binaries, 1);
+    anyhow::ensure!(!subjects.is_empty(), "--systems names no system of this comparison");
+    for subject in &subjects {
+        report
+            .syncs
+            .insert(subject.name.clone(), subject.system.syncs().to_owned());
+        report
+            .versions
+            .insert(subject.name.clone(), versions::describe(subject, &arguments.released)?);
+    }
     for round in 1..=arguments.rounds {
         eprintln!("round {round} of {}", arguments.rounds);
         let subjects = arguments.subjects(&binaries, round);
-        for Subject { name, system, .. } in &subjects {
-            report.syncs.insert(name.clone(), system.syncs().to_owned());
-        }
-        if arguments.summary {
+        if arguments.ledger || arguments.http {
+            requests::measure(arguments, &subjects, &mut report).await?;
+        } else if arguments.summary {
             summary::measure(arguments, &subjects, &mut report).await?;
         } else {
             limits(arguments, &mut report)?;
@@ -107,27 +143,55 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             }
         }
         // Save after every round, so that an interrupted run still leaves results.
-        std::fs::write(arguments.out.join("peers.json"), serde_json::to_vec_pretty(&report)?)?;
+        std::fs::write(
+            arguments.out.join(arguments.results_file()),
+            serde_json::to_vec_pretty(&report)?,
+        )?;
     }
-    if let Some(bytes) = arguments.bytes.first() {
-        chart::draw(&report, *bytes, &arguments.out.join("peers.svg"))?;
+    if !arguments.ledger && !arguments.http {
+        chart::draw(&report, arguments.bytes[0], &arguments.out.join("peers.svg"))?;
     }
     println!("{}", report.table());
     for (system, syncs) in &report.syncs {
-        println!("{system}: {syncs}");
+        println!("{system}: version {}; {syncs}", report.versions[system]);
     }
-    if arguments.summary {
-        print!("\n{}", summary::table(&report, &arguments.subjects(&binaries, 1)));
+    for ours in [CURRENT, System::SeachangeHttp.name()] {
+        if arguments.is_sustained() && report.versions.contains_key(ours) {
+            print!("\n{}", summary::table(&report, ours, &subjects));
+        }
     }
     Ok(())
 }
 
 impl Arguments {
-    fn measures(&self, system: System) -> bool {
-        if self.systems.is_empty() {
-            return !self.summary || summary::SYSTEMS.contains(&system);
+    fn selected_systems(&self) -> impl Iterator<Item = System> {
+        let offered: &[System] = if self.ledger {
+            &requests::LEDGER_SYSTEMS
+        } else if self.http {
+            &requests::HTTP_SYSTEMS
+        } else if self.summary && self.systems.is_empty() {
+            &summary::SYSTEMS
+        } else {
+            &systems::ALL
+        };
+        let is_selected =
+            |system: &System| self.systems.is_empty() || self.systems.iter().any(|name| name == system.name());
+        offered.iter().copied().filter(is_selected)
+    }
+
+    /// Returns whether the run has few cases, each long enough to include compactions and snapshots.
+    fn is_sustained(&self) -> bool {
+        self.summary || self.ledger || self.http
+    }
+
+    fn results_file(&self) -> &'static str {
+        if self.ledger {
+            "ledger.json"
+        } else if self.http {
+            "http.json"
+        } else {
+            "peers.json"
         }
-        self.systems.iter().any(|name| name == system.name())
     }
 
     fn does(&self, work: &str) -> bool {
@@ -135,7 +199,7 @@ impl Arguments {
     }
 
     fn length(&self) -> Duration {
-        Duration::from_secs_f64(self.seconds)
+        Duration::from_secs_f64(self.seconds.unwrap_or(if self.is_sustained() { 60.0 } else { 4.0 }))
     }
 
     /// Returns the selected systems in the order of a round.
@@ -146,15 +210,18 @@ impl Arguments {
             programs: Programs {
                 etcd: self.etcd.clone(),
                 nats: self.nats.clone(),
+                postgres: self.postgres.clone(),
                 server_cores: self.server_cores.clone(),
                 ..binary.programs(&self.application)
             },
         };
         let mut subjects = Vec::new();
-        for system in systems::ALL.into_iter().filter(|&system| self.measures(system)) {
-            if system == System::Seachange {
+        for system in self.selected_systems() {
+            if matches!(system, System::Seachange | System::SeachangeHttp) {
                 let ordered = binaries::in_round(binaries, round).into_iter();
-                subjects.extend(ordered.map(|binary| subject(&binary.name, system, binary)));
+                subjects.extend(
+                    ordered.map(|binary| subject(&system.name().replace(CURRENT, &binary.name), system, binary)),
+                );
             } else {
                 subjects.push(subject(system.name(), system, &binaries[0]));
             }
@@ -177,7 +244,7 @@ fn setting(arguments: &Arguments) -> Report {
         std::thread::available_parallelism().map_or(0, usize::from).to_string(),
     );
     set("rounds", arguments.rounds.to_string());
-    set("seconds a figure", arguments.seconds.to_string());
+    set("seconds a figure", arguments.length().as_secs_f64().to_string());
     set("connections", arguments.connections.to_string());
     report
 }
@@ -248,25 +315,34 @@ async fn measure_load(
     load: Load,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let (work, bytes) = match load.work {
-        Work::Write { bytes, batch: 1 } => ("write", bytes),
-        Work::Write { bytes, .. } => ("batch", bytes),
-        Work::Read => ("read", arguments.bytes[0]),
-        Work::Transfer | Work::SetProperty => anyhow::bail!("the peers cannot run {:?}", load.work),
+    let row = match load.work {
+        Work::Write { bytes, batch: 1 } => row("write", bytes, load.in_flight, name),
+        Work::Write { bytes, batch } => row("batch", bytes, load.in_flight * batch, name),
+        Work::Read => row("read", arguments.bytes[0], load.in_flight, name),
+        Work::Transfer | Work::SetProperty | Work::Scan => anyhow::bail!("the peers cannot run {:?}", load.work),
     };
-    let (nodes, clients) = (cluster.processor_seconds(), processor_seconds("self"));
-    let began = std::time::Instant::now();
-    let measured = load::run(load, arguments.length(), connections, async || ()).await?;
-    let per_million = 1e6 / (measured.per_second * began.elapsed().as_secs_f64()).max(1.0);
-    let mut sample = sample(&measured, cluster);
-    sample.nodes_cpu_s_per_million = (cluster.processor_seconds() - nodes) * per_million;
-    sample.clients_cpu_s_per_million = (processor_seconds("self") - clients) * per_million;
-    tell(name, work, bytes, load.in_flight, &measured);
-    let in_flight = match load.work {
-        Work::Write { batch, .. } => load.in_flight * batch,
-        Work::Read | Work::Transfer | Work::SetProperty => load.in_flight,
+    record(arguments, row, cluster, connections, load, report).await
+}
+
+/// Runs a load, and adds its results and cost to the report.
+async fn record(
+    arguments: &Arguments,
+    row: Row,
+    cluster: &Cluster,
+    connections: &[Connection],
+    load: Load,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let (measured, cost) = usage::measure(cluster, load, connections, arguments.length()).await?;
+    tell(&row.system, &row.work, row.bytes, row.in_flight, &measured);
+    let sample = Sample {
+        nodes_cpu_s_per_million: cost.servers_cpu_us,
+        clients_cpu_s_per_million: cost.clients_cpu_us,
+        written_bytes: cost.written_bytes,
+        snapshots: cost.snapshots.unwrap_or(0.0),
+        ..sample(&measured, cluster)
     };
-    report.add(row(work, bytes, in_flight, name), sample);
+    report.add(row, sample);
     Ok(())
 }
 

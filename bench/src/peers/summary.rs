@@ -5,7 +5,6 @@ use std::fmt::Write;
 use anyhow::Context;
 
 use super::{Arguments, Subject, measure_load, row};
-use crate::binaries::CURRENT;
 use crate::load::{KEYS, Load, Work};
 use crate::report::{Report, grouped, median};
 use crate::systems::System;
@@ -35,24 +34,25 @@ pub async fn measure(arguments: &Arguments, subjects: &[Subject], report: &mut R
     Ok(())
 }
 
-/// Formats one line per load, with Seachange's median throughput and its ratio to that of each other subject.
-pub fn table(report: &Report, subjects: &[Subject]) -> String {
-    let others: Vec<_> = subjects.iter().filter(|subject| subject.name != CURRENT).collect();
-    let mut text = String::from("| in flight, value size | writes per second |");
+/// Formats one line per load, with the median throughput of `ours` and its ratio to that of each other subject.
+pub fn table(report: &Report, ours: &str, subjects: &[Subject]) -> String {
+    let others: Vec<_> = subjects.iter().filter(|subject| subject.name != ours).collect();
+    let mut text = format!("| workload | {ours}, per second |");
     for other in &others {
         let _ = write!(text, " ratio to {} (range of rounds) |", other.name);
     }
     let _ = writeln!(text, "\n|---|{}", "--:|".repeat(1 + others.len()));
-    for (bytes, in_flights) in CASES {
-        for &in_flight in in_flights {
-            let rates = |system: &str| report.rates(&row("write", bytes, in_flight, system));
-            let ours = rates(CURRENT);
-            let _ = write!(text, "| {in_flight}, {bytes} B | {} |", grouped(median(ours.clone())));
-            for other in &others {
-                let _ = write!(text, " {} |", ratio(&ours, &rates(&other.name)));
-            }
-            text.push('\n');
+    for (case, _) in report.rows.iter().filter(|(case, _)| case.system == ours) {
+        let rates = |system: &str| report.rates(&row(&case.work, case.bytes, case.in_flight, system));
+        let _ = write!(text, "| {}, {} in flight", case.work, case.in_flight);
+        if case.bytes > 0 {
+            let _ = write!(text, ", {} B", case.bytes);
         }
+        let _ = write!(text, " | {} |", grouped(median(rates(ours))));
+        for other in &others {
+            let _ = write!(text, " {} |", ratio(&rates(ours), &rates(&other.name)));
+        }
+        text.push('\n');
     }
     text
 }

@@ -1,8 +1,10 @@
-//! The systems under test. Each runs as three servers on loopback, and is accessed through its own client library.
+//! The systems under test. Each runs as three servers on loopback.
 
 mod etcd;
+mod http;
 pub mod kafka_port;
 mod nats;
+pub mod postgres;
 pub mod seachange;
 mod tls;
 
@@ -26,6 +28,7 @@ pub struct Programs {
     pub application: PathBuf,
     pub etcd: PathBuf,
     pub nats: PathBuf,
+    pub postgres: PathBuf,
     /// The processors to pin the servers to, in the format of `taskset --cpu-list`. An empty string means all
     /// processors.
     pub server_cores: String,
@@ -46,9 +49,15 @@ pub enum System {
     NatsSync,
     /// JetStream with its default settings, which sync every two minutes.
     Nats,
+    /// Seachange with one HTTP request per command.
+    SeachangeHttp,
+    /// etcd through its JSON gateway.
+    EtcdHttp,
+    /// PostgreSQL with a synchronous quorum of standbys. It only runs the ledger.
+    Postgres,
 }
 
-/// Every system, Seachange first.
+/// The systems of the default comparison, Seachange first.
 pub const ALL: [System; 7] = [
     System::Seachange,
     System::SeachangeTls,
@@ -80,6 +89,8 @@ enum Address {
     Etcd(Vec<String>),
     /// URLs of the servers.
     Nats(Vec<String>),
+    /// The connection string of the primary.
+    Postgres(String),
 }
 
 /// A connection. Clones share it.
@@ -89,6 +100,8 @@ pub enum Connection {
     Kafka(kafka_port::Connection),
     Etcd(etcd_client::KvClient),
     Nats(async_nats::jetstream::Context),
+    Http(http::Connection),
+    Postgres(postgres::Connection),
 }
 
 impl System {
@@ -101,34 +114,44 @@ impl System {
             System::EtcdTls => "etcd-tls",
             System::NatsSync => "nats-sync",
             System::Nats => "nats",
+            System::SeachangeHttp => "seachange-http",
+            System::EtcdHttp => "etcd-http",
+            System::Postgres => "postgres",
         }
     }
 
     /// Describes the durability that an acknowledgement guarantees.
     pub fn syncs(self) -> &'static str {
         match self {
-            System::Seachange | System::SeachangeTls => "fdatasync on a majority, applied by a WASM application",
-            System::Etcd | System::EtcdTls => "fdatasync on a majority, applied",
+            System::Seachange | System::SeachangeTls | System::SeachangeHttp => {
+                "fdatasync on a majority, applied by a WASM application"
+            }
+            System::Etcd | System::EtcdTls | System::EtcdHttp => "fdatasync on a majority, applied",
             System::SeachangeKafka => "fdatasync on a majority, appended to a topic",
             System::NatsSync => "fsync on a majority (sync_interval: always)",
             System::Nats => "in the page cache of a majority: synced every two minutes only",
+            System::Postgres => "fdatasync on the primary and on one of two standbys, applied on the primary",
         }
     }
 
     /// Returns whether the system supports linearizable reads by key.
     pub fn reads(self) -> bool {
-        !matches!(self, System::SeachangeKafka | System::NatsSync | System::Nats)
+        matches!(
+            self,
+            System::Seachange | System::SeachangeTls | System::Etcd | System::EtcdTls
+        )
     }
 
     /// Starts three servers on empty directories under `place`.
     pub async fn start(self, programs: &Programs, place: &Path) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| match self {
-            System::Seachange | System::SeachangeTls | System::SeachangeKafka => {
+            System::Seachange | System::SeachangeTls | System::SeachangeKafka | System::SeachangeHttp => {
                 seachange::start(programs, place, nodes, &Site::on_loopback(NODES)?, tls).await
             }
-            System::Etcd | System::EtcdTls => etcd::start(programs, place, nodes, tls).await,
+            System::Etcd | System::EtcdTls | System::EtcdHttp => etcd::start(programs, place, nodes, tls).await,
             System::NatsSync => nats::start(programs, place, nodes, true).await,
             System::Nats => nats::start(programs, place, nodes, false).await,
+            System::Postgres => postgres::start(programs, place, nodes).await,
         };
         Cluster::start(self, place, start).await
     }
@@ -172,6 +195,7 @@ impl Cluster {
     pub fn addresses(&self) -> &[String] {
         match &self.address {
             Address::Seachange(all, _) | Address::Etcd(all) | Address::Nats(all) => all,
+            Address::Postgres(primary) => std::slice::from_ref(primary),
         }
     }
 
@@ -179,7 +203,7 @@ impl Cluster {
     pub fn kafka_addresses(&self) -> &[String] {
         match &self.address {
             Address::Seachange(_, ports) => ports,
-            Address::Etcd(_) | Address::Nats(_) => &[],
+            Address::Etcd(_) | Address::Nats(_) | Address::Postgres(_) => &[],
         }
     }
 
@@ -193,8 +217,11 @@ impl Cluster {
         self.nodes.iter().map(Process::processor_seconds).sum()
     }
 
-    /// Returns the highest peak memory of any node, in bytes.
+    /// Returns the highest peak memory of any node, in bytes. It is 0 for PostgreSQL, whose processes share memory.
     pub fn peak_memory(&self) -> u64 {
+        if self.system == System::Postgres {
+            return 0;
+        }
         self.nodes.iter().map(Process::peak_memory).max().unwrap_or(0)
     }
 
@@ -206,6 +233,9 @@ impl Cluster {
     /// Opens `count` connections. If `leader_alone` is set, a client that does not discover the leader connects
     /// directly to it. Otherwise, it is given all nodes.
     pub async fn connect(&self, count: usize, leader_alone: bool) -> anyhow::Result<Vec<Connection>> {
+        if matches!(self.system, System::SeachangeHttp | System::EtcdHttp) {
+            return self.connect_http(count).await;
+        }
         let mut connections = Vec::new();
         for _ in 0..count {
             connections.push(match &self.address {
@@ -215,9 +245,34 @@ impl Cluster {
                 Address::Seachange(all, _) => Connection::Seachange(seachange::connect_in(self.environment()?, all)?),
                 Address::Etcd(all) => Connection::Etcd(etcd::connect(all, self.tls.as_ref(), leader_alone).await?),
                 Address::Nats(all) => Connection::Nats(nats::connect(all, leader_alone).await?),
+                Address::Postgres(primary) => Connection::Postgres(postgres::Connection::to(primary).await?),
             });
         }
         Ok(connections)
+    }
+
+    /// Opens `count` HTTP connections to the leader.
+    pub async fn connect_http(&self, count: usize) -> anyhow::Result<Vec<Connection>> {
+        let api = match self.address {
+            Address::Seachange(..) => http::Api::Seachange,
+            Address::Etcd(_) => http::Api::Etcd,
+            Address::Nats(_) | Address::Postgres(_) => anyhow::bail!("this system has no HTTP API"),
+        };
+        let leader = &self.addresses()[self.leader().await?];
+        let mut connections = Vec::new();
+        for _ in 0..count {
+            connections.push(Connection::Http(http::Connection::to(leader, api).await?));
+        }
+        Ok(connections)
+    }
+
+    /// Returns the number of snapshots that the first node has completed, if it is Seachange without access control.
+    pub async fn snapshots(&self) -> anyhow::Result<Option<f64>> {
+        let (Address::Seachange(all, _), None) = (&self.address, &self.tls) else {
+            return Ok(None);
+        };
+        let admin = seachange::admin_of_node(&all[0])?;
+        Ok(Some(seachange::metric(&admin, "seachange_snapshots_made_total").await?))
     }
 
     fn environment(&self) -> anyhow::Result<environment::Environment> {
@@ -232,6 +287,7 @@ impl Cluster {
             Address::Seachange(all, _) => seachange::leader(self.environment()?, all).await,
             Address::Etcd(all) => etcd::leader(all, self.tls.as_ref()).await,
             Address::Nats(all) => nats::leader(all).await,
+            Address::Postgres(_) => Ok(0),
         }
     }
 }
@@ -243,7 +299,11 @@ impl Connection {
     pub fn seachange(&self) -> anyhow::Result<&seachange::Connection> {
         match self {
             Connection::Seachange(connection) => Ok(connection),
-            Connection::Kafka(_) | Connection::Etcd(_) | Connection::Nats(_) => {
+            Connection::Kafka(_)
+            | Connection::Etcd(_)
+            | Connection::Nats(_)
+            | Connection::Http(_)
+            | Connection::Postgres(_) => {
                 anyhow::bail!("this workload needs Seachange's client protocol")
             }
         }
@@ -259,6 +319,20 @@ impl Connection {
             }
             Connection::Kafka(connection) => Box::pin(connection.write(&[key.to_owned()], value)).await,
             Connection::Nats(context) => Box::pin(nats::write(context, key, &value)).await,
+            Connection::Http(connection) => Box::pin(connection.write(key, &value)).await,
+            Connection::Postgres(_) => anyhow::bail!("PostgreSQL is only measured with the ledger"),
+        }
+    }
+
+    /// Transfers one cent between two accounts of the ledger.
+    pub async fn transfer(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        match self {
+            Connection::Seachange(connection) => Box::pin(connection.transfer(from, to)).await,
+            Connection::Http(connection) => Box::pin(connection.transfer(from, to)).await,
+            Connection::Postgres(connection) => Box::pin(connection.transfer(from, to)).await,
+            Connection::Kafka(_) | Connection::Etcd(_) | Connection::Nats(_) => {
+                anyhow::bail!("this system has no ledger")
+            }
         }
     }
 
@@ -267,7 +341,9 @@ impl Connection {
         match self {
             Connection::Seachange(connection) => Box::pin(connection.write_all(keys, &value)).await,
             Connection::Kafka(connection) => Box::pin(connection.write(keys, value)).await,
-            Connection::Etcd(_) | Connection::Nats(_) => anyhow::bail!("only Seachange is measured in batches"),
+            Connection::Etcd(_) | Connection::Nats(_) | Connection::Http(_) | Connection::Postgres(_) => {
+                anyhow::bail!("only Seachange is measured in batches")
+            }
         }
     }
 
@@ -279,7 +355,9 @@ impl Connection {
                 Box::pin(client.get(key, None)).await?;
                 Ok(())
             }
-            Connection::Kafka(_) | Connection::Nats(_) => anyhow::bail!("this system does not support reads by key"),
+            Connection::Kafka(_) | Connection::Nats(_) | Connection::Http(_) | Connection::Postgres(_) => {
+                anyhow::bail!("this system does not support reads by key")
+            }
         }
     }
 }

@@ -161,7 +161,7 @@ pub fn connect(addresses: &[String]) -> anyhow::Result<Connection> {
 }
 
 pub(super) fn connect_in(environment: Environment, addresses: &[String]) -> anyhow::Result<Connection> {
-    let options = Options::new(addresses.to_vec()).deadline(Duration::from_secs(10));
+    let options = Options::new(addresses.to_vec()).deadline(Duration::from_secs(60));
     Ok(Connection {
         client: Client::connect(environment, options)?,
         application: APPLICATION.into(),
@@ -284,7 +284,7 @@ impl Connection {
     }
 
     /// Submits a command. A refusal is an error, because it costs less than the work that is to be measured.
-    async fn apply(&self, application: &str, command: &str, payload: String) -> anyhow::Result<()> {
+    pub async fn apply(&self, application: &str, command: &str, payload: String) -> anyhow::Result<()> {
         let reply = self.client.submit(application, command, 1, payload).await?;
         if reply.outcome != CommandOutcome::Applied {
             bail!(
