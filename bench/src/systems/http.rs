@@ -13,6 +13,8 @@ use tokio::sync::Mutex;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const HEADERS_MAX: usize = 24;
+const JSON: &str = "application/json";
+const BINARY: &str = "application/octet-stream";
 
 /// The API that a server offers.
 #[derive(Clone, Copy)]
@@ -54,11 +56,14 @@ impl Connection {
 
     pub async fn write(&self, key: &str, value: &[u8]) -> anyhow::Result<()> {
         match self.api {
-            Api::Seachange => self.post("/v1/apps/bench/commands/put", &[key.as_bytes(), value]).await,
+            Api::Seachange => {
+                self.post("/v1/apps/bench/commands/put", BINARY, &[key.as_bytes(), value])
+                    .await
+            }
             Api::Etcd => {
                 let (key, value) = (BASE64_STANDARD.encode(key), BASE64_STANDARD.encode(value));
                 let body = [r#"{"key":""#, &key, r#"","value":""#, &value, r#""}"#];
-                self.post("/v3/kv/put", &body.map(str::as_bytes)).await
+                self.post("/v3/kv/put", JSON, &body.map(str::as_bytes)).await
             }
         }
     }
@@ -66,18 +71,18 @@ impl Connection {
     /// Transfers one cent in apps/ledger-1.
     pub async fn transfer(&self, from: &str, to: &str) -> anyhow::Result<()> {
         let body = [r#"{"from":""#, from, r#"","to":""#, to, r#"","amount":1}"#];
-        self.post("/v1/apps/ledger/commands/transfer", &body.map(str::as_bytes))
+        self.post("/v1/apps/ledger/commands/transfer", JSON, &body.map(str::as_bytes))
             .await
     }
 
-    async fn post(&self, path: &str, body: &[&[u8]]) -> anyhow::Result<()> {
+    async fn post(&self, path: &str, media_type: &str, body: &[&[u8]]) -> anyhow::Result<()> {
         // A refusal has status 200 too.
         let expected = match self.api {
             Api::Seachange => r#""outcome":"applied""#,
             Api::Etcd => r#""revision""#,
         };
         let mut socket = self.socket.lock().await;
-        tokio::time::timeout(RESPONSE_TIMEOUT, socket.post(path, body)).await??;
+        tokio::time::timeout(RESPONSE_TIMEOUT, socket.post(path, media_type, body)).await??;
         let response = std::str::from_utf8(&socket.buffer)?;
         ensure!(
             response.starts_with("HTTP/1.1 200") && response.contains(expected),
@@ -88,14 +93,14 @@ impl Connection {
 }
 
 impl Socket {
-    async fn post(&mut self, path: &str, body: &[&[u8]]) -> anyhow::Result<()> {
+    async fn post(&mut self, path: &str, media_type: &str, body: &[&[u8]]) -> anyhow::Result<()> {
         let mut stream = self.stream.take().context("the connection failed earlier")?;
         let (host, buffer) = (&self.address, &mut self.buffer);
         let length: usize = body.iter().map(|part| part.len()).sum();
         buffer.clear();
         write!(
             buffer,
-            "POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n\r\n"
+            "POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {media_type}\r\ncontent-length: {length}\r\n\r\n"
         )?;
         body.iter().for_each(|part| buffer.extend_from_slice(part));
         stream.write_all(buffer).await?;
