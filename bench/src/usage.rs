@@ -1,5 +1,7 @@
-//! The CPU time and disk writes of a load, read from /proc.
+//! The CPU time and disk writes of a load, read from /proc and /sys.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -21,7 +23,7 @@ pub struct Usage {
 pub struct Cost {
     pub servers_cpu_us: f64,
     pub clients_cpu_us: f64,
-    /// The sum over all servers.
+    /// All writes to the servers' block device, or 0 if their file system has none.
     pub written_bytes: f64,
     /// The snapshots that the first node completed in total. It is `None` for other systems.
     pub snapshots: Option<f64>,
@@ -35,14 +37,11 @@ impl Usage {
             at: Instant::now(),
             servers_cpu_seconds: 0.0,
             clients_cpu_seconds: processor_seconds("self"),
-            written_bytes: 0,
+            written_bytes: written_bytes(cluster.place()).unwrap_or(0),
         };
         for node in &cluster.nodes {
-            written_bytes(node.id()).context("cannot read a server's I/O counters from /proc")?;
             for process in with_children(node.id()) {
                 usage.servers_cpu_seconds += processor_seconds(&process.to_string());
-                // A child may have exited since it was listed.
-                usage.written_bytes += written_bytes(process).unwrap_or(0);
             }
         }
         Ok(usage)
@@ -104,12 +103,12 @@ pub async fn measure_during(
     Ok((measured, cost))
 }
 
-/// Returns the bytes that a process has caused to be written to storage. Sockets do not count.
-fn written_bytes(process: u32) -> Option<u64> {
-    let counters = std::fs::read_to_string(format!("/proc/{process}/io")).ok()?;
-    counters
-        .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "))?
-        .parse()
-        .ok()
+/// Returns the bytes written to the block device that holds `place`. The counter in /proc/PID/io is unsuitable, because
+/// it charges a whole folio of the page cache for each small synced write.
+fn written_bytes(place: &Path) -> Option<u64> {
+    let device = place.metadata().ok()?.dev();
+    let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xf_ff00));
+    let counters = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+    let sectors: u64 = counters.split_whitespace().nth(6)?.parse().ok()?;
+    Some(sectors * 512)
 }

@@ -130,6 +130,9 @@ impl Listing {
     fn of(directory: &Path) -> anyhow::Result<Listing> {
         let mut listing = Listing::default();
         for (path, metadata) in files_under(directory)? {
+            if path.starts_with(directory.join(".incomplete")) {
+                continue;
+            }
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let index = name
                 .split(['-', '.'])
@@ -140,7 +143,7 @@ impl Listing {
             }
             if !path.strip_prefix(directory)?.iter().any(|part| part == "log") {
                 listing.snapshot_bytes += metadata.len();
-            } else if index.is_some() && !name.contains('#') {
+            } else {
                 listing.pages.push(path);
             }
         }
