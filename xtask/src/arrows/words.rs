@@ -90,7 +90,7 @@ const RULES: [Rule; 5] = [
 ];
 
 /// Exceptions to the rules: the file, the path that it may use, and the reason.
-const EXCEPTIONS: [(&str, &str, &str); 4] = [
+const EXCEPTIONS: [(&str, &str, &str); 6] = [
     (
         "crates/edge/src/server/timer.rs",
         "std::time::Instant",

@@ -128,7 +128,7 @@ pub trait Backend: Send + Sync {
     /// Deletes the files from before the conversion. Call this after the converted rows have been verified.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails while a view from before the conversion exists.
     fn discard_unconverted(&self) -> Result<(), Error> {
         Ok(())
     }

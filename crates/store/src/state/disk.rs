@@ -1,6 +1,6 @@
 //! The backend of a real node. It uses fjall, which releases up to 0.3.0 can open, until it is converted to a plain tree.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -185,12 +185,9 @@ impl Backend for DiskBackend {
         if self.can_convert() {
             return Ok(());
         }
-        match self.remove_fjall() {
-            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(Error::Store {
-                directory: self.directory.clone(),
-                detail: error.to_string(),
-            }),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        self.remove_fjall().map_err(|error| Error::Store {
+            directory: self.directory.clone(),
+            detail: error.to_string(),
+        })
     }
 }

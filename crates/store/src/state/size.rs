@@ -76,8 +76,8 @@ pub struct Usage {
     pub live_bytes: Option<u64>,
     /// The size of the files, which include overwritten and deleted rows.
     pub stored_bytes: u64,
-    /// The estimated output of a compaction of all files.
-    pub compacted_bytes: u64,
+    /// The free space that reclaiming the difference needs.
+    pub working_bytes: u64,
 }
 
 /// Returns the number of bytes that a background job may write. Only a job that frees space or that writes depend on

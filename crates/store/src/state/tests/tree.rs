@@ -152,7 +152,7 @@ fn deleting_rows_frees_space_beside_view() {
     backend.discard_unconverted().unwrap();
     fill(&backend, 2500..5000, Some(vec![2; 4000]));
     let view = backend.view();
-    // A fifth is too little for the library to relocate a blob file.
+    // A fifth is relocated only when space is low.
     fill(&backend, (0..5000).step_by(5), None);
     until(&backend, |usage| usage.stored_bytes < 17_000_000);
     fill(&backend, (0..5000).step_by(2), None);

@@ -5,15 +5,13 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use lsm_tree::{BlobFile, InternalValue};
+use lsm_tree::{BlobFile, InternalValue, ValueType};
 use machine::log::codec::Reader;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::Version;
 use crate::state::damage::corrupt;
 
-/// The stale fraction of a blob file from which a compaction relocates its live values.
-pub(super) const STALE_RATIO: f32 = 0.3;
 /// The size of a value's header: magic (4), hash of the key and the value (16), sequence number (8) and three lengths (10).
 const HEADER_BYTES: usize = 38;
 
@@ -28,26 +26,27 @@ pub(super) struct Blobs {
 }
 
 impl Blobs {
-    fn stale_ratio(&self) -> f32 {
+    pub fn stale_ratio(&self) -> f32 {
         self.stale_bytes as f32 / self.stale_bytes.saturating_add(self.referenced_bytes).max(1) as f32
     }
 
-    /// Returns the size of the file after the next compaction of its level, if that compaction replaces it.
-    pub fn relocated_bytes(&self) -> Option<u64> {
-        let stale = self.stale_ratio();
-        (stale >= STALE_RATIO).then_some((self.stat.len() as f32 * (1.0 - stale)) as u64)
+    /// Estimates the size of the values that are not known to be stale, with their headers.
+    pub fn live_bytes(&self) -> u64 {
+        (self.stat.len() as f32 * (1.0 - self.stale_ratio())) as u64
     }
+}
+
+/// Returns the offset, the file and the size of the value that an entry points to.
+pub(super) fn locate(entry: &InternalValue) -> Option<(u64, u64, u64)> {
+    let mut fields = Reader::new(&entry.value);
+    let location = (fields.varint().ok()?, fields.varint().ok()?, fields.varint().ok()?);
+    (entry.key.value_type == ValueType::Indirection).then_some(location)
 }
 
 /// Reads and verifies the value that `pointer` refers to.
 pub(super) fn read(version: &Version, pointer: &InternalValue) -> std::io::Result<Bytes> {
-    let (mut fields, key) = (Reader::new(&pointer.value), &*pointer.key.user_key);
-    let mut next = || {
-        fields
-            .varint()
-            .map_err(|_| corrupt("a pointer to a large row is invalid"))
-    };
-    let (offset, id, size) = (next()?, next()?, next()?);
+    let key = &*pointer.key.user_key;
+    let (offset, id, size) = locate(pointer).ok_or_else(|| corrupt("a pointer to a large row is invalid"))?;
     let blobs = version.blobs.get(&id).filter(|blobs| size <= blobs.stat.len());
     let path = blobs
         .ok_or_else(|| corrupt(format!("the blob file {id} is missing or truncated")))?

@@ -10,7 +10,8 @@ use lsm_tree::compaction::{MoveDown, PullDown};
 use lsm_tree::{AbstractTree, SeqNo};
 use tracing::{info, warn};
 
-use super::policy::{self, BASE, Load, Reclaim, STAGES, Step};
+use super::policy::{self, BASE, Load, STAGES, Step};
+use super::relocation::Relocation;
 use super::{Shared, batch, hook};
 use crate::state::damage::of_io;
 use crate::state::files::DIRECTORIES;
@@ -23,7 +24,7 @@ const MERGE_ALL_BYTES_MAX: u64 = 256 << 20;
 const QUIET_TICKS: u32 = 10;
 /// The longest pause after a cancelled compaction, in ticks.
 const PAUSE_TICKS_MAX: u32 = 600;
-/// The number of compactions without a write after which a stage pauses, in case a wrong estimate makes it repeat one.
+/// The number of compactions without a write or any gain after which a stage pauses, in case a wrong estimate makes it repeat one.
 const ROUNDS_MAX: u32 = 16;
 
 struct Compactor {
@@ -33,6 +34,7 @@ struct Compactor {
     writes: u64,
     ticks: u32,
     rounds: u32,
+    stored_bytes: u64,
     /// The length of the last pause, and its remainder, in ticks.
     backoff: u32,
     pause: u32,
@@ -46,6 +48,7 @@ pub(super) fn spawn(shared: Arc<Shared>, stage: usize) -> io::Result<JoinHandle<
         writes: 0,
         ticks: 0,
         rounds: 0,
+        stored_bytes: 0,
         backoff: 0,
         pause: 0,
     };
@@ -65,7 +68,11 @@ impl Compactor {
             shared.release_retired();
             let writes = shared.writes.load(Ordering::Relaxed);
             if std::mem::replace(&mut self.writes, writes) != writes {
-                (self.ticks, self.rounds) = (0, 0);
+                (self.ticks, self.rounds, self.pause) = (0, 0, self.pause.saturating_sub(1));
+            }
+            let stored_bytes = shared.version().stored_bytes();
+            if std::mem::replace(&mut self.stored_bytes, stored_bytes) > stored_bytes + (1 << 20) {
+                self.rounds = 0;
             }
             let stage = shared.stages[self.stage].lock();
             if self.stage == STAGES - 1 {
@@ -107,11 +114,13 @@ impl Compactor {
 
     /// Performs a step if its output fits on the disk. The caller must hold the locks of the stages that it reads.
     fn perform(&mut self, step: Step, is_urgent: bool) -> Result<bool, Error> {
+        let fits = policy::output_bytes(&self.shared.version(), step) <= self.budget(is_urgent);
+        Ok(fits && self.execute(step)?)
+    }
+
+    fn execute(&mut self, step: Step) -> Result<bool, Error> {
         let Shared { tree, control, .. } = &*self.shared;
-        if self.pause > 0
-            || control.is_closing()
-            || policy::output_bytes(&self.shared.version(), step) > self.budget(is_urgent)
-        {
+        if self.pause > 0 || control.is_closing() {
             return Ok(false);
         }
         let is_complete = self.shared.change(|| {
@@ -135,7 +144,12 @@ impl Compactor {
         } else {
             (self.backoff * 2).clamp(QUIET_TICKS, PAUSE_TICKS_MAX)
         };
-        self.pause = self.backoff;
+        // Checkpoints wait for the first stage.
+        self.pause = if self.stage == 0 {
+            self.backoff.min(QUIET_TICKS)
+        } else {
+            self.backoff
+        };
         if !is_complete && !control.is_closing() {
             warn!("cancelled a compaction, because the disk is almost full; it will be retried");
             control.has_orphans.store(true, Ordering::Relaxed);
@@ -146,45 +160,56 @@ impl Compactor {
     /// Merges all levels into the base, if that frees enough space.
     fn reclaim(&mut self) -> Result<bool, Error> {
         let (shared, version) = (self.shared.clone(), self.shared.version());
-        let (compacted, before) = (policy::compacted_bytes(&version), version.stored_bytes());
         let load = match self.budget(false) {
-            free if free <= compacted.saturating_add(compacted / 4) => Load::LowOnSpace,
+            free if free / 5 * 4 <= policy::working_bytes(&version) => Load::LowOnSpace,
             _ if self.ticks >= QUIET_TICKS => Load::Quiet,
             _ => Load::Busy,
         };
-        let Some(reclaim) = policy::reclaim(&version, load) else {
+        if !policy::is_reclaim_due(&version, load) || policy::output_bytes(&version, Step::MergeAll) > self.budget(true)
+        {
             return Ok(false);
-        };
-        let rewrites_blobs = reclaim == Reclaim::Everything;
-        let output = if rewrites_blobs {
-            compacted
-        } else {
-            policy::output_bytes(&version, Step::MergeAll)
-        };
+        }
+        let (before, upper_bytes) = (version.stored_bytes(), policy::table_bytes(&version, 0..=BASE - 1));
         drop(version);
-        if output > self.budget(true) {
+        if load != Load::Busy {
+            info!(stored_bytes = before, "compacting the state to free disk space");
+        }
+        if before > MERGE_ALL_BYTES_MAX && upper_bytes <= self.budget(false) && self.merge_by_stages(load)? {
+            return Ok(true);
+        }
+        let _earlier: Vec<_> = shared.stages[..self.stage].iter().map(|stage| stage.lock()).collect();
+        self.merge_into_base(0, load)
+    }
+
+    /// Merges the levels from `level` on, which contain all but the latest writes, and relocates the stale blob files that fit.
+    fn merge_into_base(&mut self, level: usize, load: Load) -> Result<bool, Error> {
+        let version = self.shared.version();
+        let Some(spare) = self
+            .budget(true)
+            .checked_sub(policy::output_bytes(&version, Step::MergeAll))
+        else {
+            return Ok(false);
+        };
+        // Relocation can continue later, so it uses the reserve only as far as it must.
+        let spare = spare.min(self.budget(false).max(policy::RELOCATION_BYTES));
+        let has_newer_runs = policy::table_bytes(&version, level..=BASE - 1) > 0;
+        let relocation = Relocation::plan(version, level, load, spare);
+        if relocation.is_none() && !has_newer_runs {
+            self.pause = QUIET_TICKS;
             return Ok(false);
         }
-        shared.control.rewrites_blobs.store(rewrites_blobs, Ordering::Relaxed);
-        let is_complete = if output <= MERGE_ALL_BYTES_MAX || self.budget(false) / 2 < before {
-            let _earlier: Vec<_> = shared.stages[..self.stage].iter().map(|stage| stage.lock()).collect();
-            self.perform(Step::MergeAll, true)
+        self.shared.control.swap_relocation(relocation);
+        let merged = self.execute(if level == 0 {
+            Step::MergeAll
         } else {
-            self.merge_by_stages()
-        };
-        shared.control.rewrites_blobs.store(false, Ordering::Relaxed);
-        if load != Load::Busy && matches!(is_complete, Ok(true)) {
-            info!(
-                before,
-                after = shared.version().stored_bytes(),
-                "compacted the state to free disk space"
-            );
-        }
-        is_complete
+            Step::Merge(level, BASE)
+        });
+        self.shared.control.swap_relocation(None);
+        merged
     }
 
     /// Merges all levels into the base, but blocks each earlier stage only while its own runs are merged.
-    fn merge_by_stages(&mut self) -> Result<bool, Error> {
+    fn merge_by_stages(&mut self, load: Load) -> Result<bool, Error> {
         let shared = self.shared.clone();
         let has_runs = |level: usize| !shared.version().levels[level].is_empty();
         for stage in 0..self.stage {
@@ -197,11 +222,11 @@ impl Compactor {
             }
         }
         if !has_runs(BASE - 1) {
-            return self.perform(Step::Merge(BASE - 2, BASE), true);
+            return self.merge_into_base(BASE - 2, load);
         }
         Ok(
             (!has_runs(BASE - 2) || self.perform(Step::Merge(BASE - 2, BASE - 1), true)?)
-                && self.perform(Step::Merge(BASE - 1, BASE), true)?,
+                && self.merge_into_base(BASE - 1, load)?,
         )
     }
 
@@ -242,6 +267,10 @@ impl Compactor {
             let entries =
                 fs::read_dir(shared.directory.join(folder)).map_err(|error| of_io(&shared.directory, &error))?;
             for entry in entries.flatten().filter(|entry| !needed.contains(&entry.path())) {
+                if let Ok(id) = entry.file_name().to_string_lossy().parse() {
+                    // The library keeps new blob files open, which would retain their space. Closing any other is harmless.
+                    shared.version().descriptors.close_blobs(id);
+                }
                 // The next start deletes any file that remains.
                 fs::remove_file(entry.path()).ok();
             }

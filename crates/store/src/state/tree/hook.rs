@@ -2,19 +2,18 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use environment::Disk;
 use environment::real::RealDisk;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use lsm_tree::file::BLOBS_FOLDER;
 
+use super::relocation::Relocation;
 use crate::state::throttle::{BACKGROUND_SLOWDOWN, Throttle};
 use crate::state::writeback::Writeback;
 
-/// The size that is counted for a row in a blob file, which a compaction may copy.
-const BLOB_BYTES_ASSUMED: usize = 16 << 10;
 /// The size of the rows between two checks of the free space.
 const CHECK_BYTES: usize = 128 << 10;
 
@@ -26,8 +25,9 @@ pub(super) struct Control {
     pub is_closing: AtomicBool,
     /// Whether compactions run at full speed, even if the processors are contended.
     pub is_behind: AtomicBool,
-    /// Whether a merge into the base moves all large rows to new blob files.
-    pub rewrites_blobs: AtomicBool,
+    pub has_failed: AtomicBool,
+    /// The plan for the next merge into the base.
+    relocation: Mutex<Option<Relocation>>,
     /// Whether a cancelled compaction has left files behind.
     pub has_orphans: AtomicBool,
 }
@@ -43,6 +43,23 @@ impl Control {
 
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the plan for the next merge into the base.
+    pub fn swap_relocation(&self, plan: Option<Relocation>) -> Option<Relocation> {
+        std::mem::replace(
+            &mut self.relocation.lock().unwrap_or_else(PoisonError::into_inner),
+            plan,
+        )
+    }
+
+    /// Fails if another operation has failed. A further commit could overwrite the manifest that it has left on disk.
+    pub fn check_failure(&self) -> io::Result<()> {
+        if self.has_failed.load(Ordering::Relaxed) {
+            Err(io::Error::other("an earlier write has failed"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the free disk space. If the query fails, writes report a full disk themselves.
@@ -73,7 +90,7 @@ struct Compaction {
     /// The free space at which the compaction is cancelled, because its estimate was wrong or other files have grown.
     floor_bytes: u64,
     unchecked_bytes: usize,
-    rewrites_blobs: bool,
+    relocation: Option<Relocation>,
 }
 
 impl Factory for Hook {
@@ -88,7 +105,7 @@ impl Factory for Hook {
             throttle: Throttle::new(BACKGROUND_SLOWDOWN),
             floor_bytes: control.reserve_bytes.min(control.free_bytes()) / 3,
             unchecked_bytes: 0,
-            rewrites_blobs: context.is_last_level && control.rewrites_blobs.load(Ordering::Relaxed),
+            relocation: context.is_last_level.then(|| control.swap_relocation(None)).flatten(),
             control,
         })
     }
@@ -96,10 +113,13 @@ impl Factory for Hook {
 
 impl CompactionFilter for Compaction {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
-        let value = (self.rewrites_blobs || !item.is_indirection())
-            .then(|| item.value())
-            .transpose()?;
-        let bytes = item.key().len() + value.as_ref().map_or(BLOB_BYTES_ASSUMED, |value| value.len());
+        let is_written = !item.is_indirection()
+            || self
+                .relocation
+                .as_ref()
+                .map_or(Ok(false), |plan| plan.moves(item.key()))?;
+        let value = is_written.then(|| item.value()).transpose()?;
+        let bytes = item.key().len() + value.as_ref().map_or(0, |value| value.len());
         self.unchecked_bytes += bytes;
         if self.unchecked_bytes >= CHECK_BYTES {
             self.unchecked_bytes = 0;
@@ -118,7 +138,9 @@ impl CompactionFilter for Compaction {
 
     /// Syncs the names of the new blob files, which the library does not do before it commits.
     fn finish(self: Box<Self>) {
-        if let Err(error) = RealDisk.sync_dir(&self.control.directory.join(BLOBS_FOLDER))
+        if let Err(error) = RealDisk
+            .sync_dir(&self.control.directory.join(BLOBS_FOLDER))
+            .and_then(|()| self.control.check_failure())
             && error.kind() != ErrorKind::NotFound
         {
             // Only unwinding prevents the commit. The library holds no exclusive lock here, except in a major compaction.

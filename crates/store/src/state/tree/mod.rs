@@ -10,6 +10,7 @@ mod hook;
 mod manifest;
 mod policy;
 mod read;
+mod relocation;
 mod table_file;
 mod version;
 
@@ -142,8 +143,8 @@ fn configure(directory: &Path, options: DiskOptions, sequence: &SequenceNumberCo
     manifest::read(directory)?;
     let separation = KvSeparationOptions::default()
         .separation_threshold(FJALL_SEPARATION_BYTES)
-        .staleness_threshold(blob::STALE_RATIO)
-        .age_cutoff(1.0);
+        // See the module `relocation`.
+        .age_cutoff(0.0);
     Ok(
         Config::new(directory, sequence.clone(), SequenceNumberCounter::default())
             .use_cache(Arc::new(Cache::with_capacity_bytes(
@@ -201,6 +202,7 @@ impl Shared {
     }
 
     fn fail(&self, error: &Error) {
+        self.control.has_failed.store(true, Ordering::Relaxed);
         self.failure.lock().get_or_insert(match error {
             Error::Damaged { detail, .. } => (true, detail.clone()),
             Error::Store { detail, .. } => (false, detail.clone()),
@@ -301,7 +303,7 @@ impl Backend for TreeBackend {
         Ok(Some(Usage {
             live_bytes: version.live().map(|live| live.bytes),
             stored_bytes: version.stored_bytes(),
-            compacted_bytes: policy::compacted_bytes(&version),
+            working_bytes: policy::working_bytes(&version),
         }))
     }
 

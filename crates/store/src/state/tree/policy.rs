@@ -4,13 +4,12 @@
 //! moves to the next stage. The last stage also merges into the base, where tombstones are dropped. Rows only ever move to the next
 //! non-empty level, so a newer entry always precedes an older one.
 //!
-//! Unlike the library's leveled strategy, this merges whole levels. The output's size is therefore known in advance, and no other table
-//! points into the inputs' blob files, which would prevent their relocation.
+//! Unlike the library's leveled strategy, this merges whole levels. The output's size is therefore known in advance.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::Version;
+use super::{Version, relocation};
 use crate::state::Size;
 
 pub(super) const STAGES: usize = 3;
@@ -32,6 +31,10 @@ const GARBAGE_BYTES_MIN: u64 = 1 << 20;
 const ROUTINE_GARBAGE_BYTES_MIN: u64 = 8 << 20;
 /// The number of tombstones that never justifies a compaction.
 const TOMBSTONES_MIN: u64 = 10_000;
+/// The size of the tables that are rewritten to drop one tombstone, at most.
+const BYTES_PER_TOMBSTONE: u64 = 256;
+/// The space in which blob files can be relocated, a few at a time.
+pub(super) const RELOCATION_BYTES: u64 = 128 << 20;
 /// The age at which files are rewritten, which bounds how long they contain deleted values.
 const FILE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
@@ -53,15 +56,7 @@ pub(super) enum Load {
     LowOnSpace,
 }
 
-/// The extent of a compaction that reclaims space.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reclaim {
-    /// All tables, and the blob files that are known to be stale.
-    Tables,
-    Everything,
-}
-
-fn table_bytes(version: &Version, levels: RangeInclusive<usize>) -> u64 {
+pub(super) fn table_bytes(version: &Version, levels: RangeInclusive<usize>) -> u64 {
     version.levels[levels]
         .iter()
         .flatten()
@@ -96,62 +91,75 @@ pub(super) fn can_move(version: &Version, level: usize) -> bool {
     version.levels[level].len() == 1 && version.levels[level + 1].len() < RUNS_MAX
 }
 
-/// Returns the compaction that is due to reclaim space.
-pub(super) fn reclaim(version: &Version, load: Load) -> Option<Reclaim> {
-    let live = version.live()?;
+pub(super) fn is_old(stat: &std::fs::Metadata) -> bool {
+    stat.modified()
+        .is_ok_and(|time| time.elapsed().is_ok_and(|age| age > FILE_AGE_MAX))
+}
+
+/// Returns whether all levels are to be merged into the base.
+pub(super) fn is_reclaim_due(version: &Version, load: Load) -> bool {
+    let Some(live) = version.live() else {
+        return false;
+    };
     let tolerated = match load {
         Load::Busy => live.bytes.max(8 * ROUTINE_GARBAGE_BYTES_MIN),
         Load::Quiet => (live.bytes / 2).max(ROUTINE_GARBAGE_BYTES_MIN),
         Load::LowOnSpace => (live.bytes / 16).max(GARBAGE_BYTES_MIN),
     };
+    let (tables, blobs) = (table_bytes(version, 0..=BASE), || {
+        version.referenced_blobs().map(|blobs| &blobs.stat)
+    });
+    let garbage =
+        (tables + blobs().map(std::fs::Metadata::len).sum::<u64>()).saturating_sub(retained_bytes(version, live, load));
+    // Tombstones take little space, but slow down scans.
     let tombstones: u64 = version.tables().map(|file| file.table.tombstone_count()).sum();
-    if version.stored_bytes().saturating_sub(retained_bytes(version, live)) > tolerated
-        || tombstones > live.rows.max(TOMBSTONES_MIN)
-    {
-        return Some(Reclaim::Tables);
-    }
-    let stale_bytes: u64 = version.blobs.values().map(|blobs| blobs.stale_bytes).sum();
-    let is_old = |stat: &std::fs::Metadata| {
-        stat.modified()
-            .is_ok_and(|time| time.elapsed().is_ok_and(|age| age > FILE_AGE_MAX))
-    };
-    (load == Load::LowOnSpace && stale_bytes > 2 * tolerated || version.stats().any(is_old))
-        .then_some(Reclaim::Everything)
+    garbage > tolerated
+        || tombstones > live.rows.max(TOMBSTONES_MIN).max(tables / BYTES_PER_TOMBSTONE)
+        || version.tables().map(|file| &*file.stat).chain(blobs()).any(is_old)
 }
 
 fn nominal_bytes(size: Size) -> u64 {
     size.bytes.saturating_add(size.rows.saturating_mul(ROW_OVERHEAD_BYTES))
 }
 
-/// Estimates the stored size after [`Reclaim::Tables`]. The base calibrates the estimate, so that it is exact without newer runs.
-fn retained_bytes(version: &Version, live: Size) -> u64 {
+/// Estimates the stored size after reclaiming. The base calibrates the estimate, so that it is exact without newer runs.
+fn retained_bytes(version: &Version, live: Size, load: Load) -> u64 {
     let (now, then) = (nominal_bytes(live), version.base_size.map_or(0, nominal_bytes));
     if then == 0 {
         return now;
     }
-    let blobs = version.blobs.values().filter(|blobs| blobs.level == BASE);
-    let base = table_bytes(version, BASE..=BASE)
-        + blobs
-            .map(|it| it.relocated_bytes().unwrap_or(it.stat.len()))
-            .sum::<u64>();
+    let blobs = version.referenced_blobs().filter(|blobs| blobs.level == BASE);
+    let blobs = blobs.map(|it| {
+        if relocation::is_due(it, load) {
+            it.live_bytes()
+        } else {
+            it.stat.len()
+        }
+    });
+    let base = table_bytes(version, BASE..=BASE) + blobs.sum::<u64>();
     ((u128::from(base) * u128::from(now.min(then)) / u128::from(then)) as u64).saturating_add(now.saturating_sub(then))
 }
 
-/// Estimates the output of [`Reclaim::Everything`].
-pub(super) fn compacted_bytes(version: &Version) -> u64 {
-    let estimate = version
-        .live()
-        .map_or(u64::MAX, |live| (nominal_bytes(live) / 8).saturating_mul(9));
-    estimate.min(version.stored_bytes())
+/// Returns the free space that reclaiming needs.
+pub(super) fn working_bytes(version: &Version) -> u64 {
+    output_bytes(version, Step::MergeAll)
+        + version
+            .referenced_blobs()
+            .map(|blobs| blobs.live_bytes())
+            .sum::<u64>()
+            .min(RELOCATION_BYTES)
 }
 
-/// Estimates the size of the files that a step writes.
+/// Estimates the size of the tables that a step writes.
 pub(super) fn output_bytes(version: &Version, step: Step) -> u64 {
-    let (levels, limit) = match step {
-        Step::Move(_) => return 0,
-        Step::Merge(from, to) => (from..=to, u64::MAX),
-        Step::MergeAll => (0..=BASE, compacted_bytes(version)),
-    };
-    let blobs = version.blobs.values().filter(|blobs| levels.contains(&blobs.level));
-    limit.min(blobs.filter_map(|blobs| blobs.relocated_bytes()).sum::<u64>() + table_bytes(version, levels))
+    match step {
+        Step::Move(_) => 0,
+        Step::Merge(from, to) => table_bytes(version, from..=to),
+        Step::MergeAll => {
+            let live = version
+                .live()
+                .map_or(u64::MAX, |live| (nominal_bytes(live) / 8).saturating_mul(9));
+            live.min(table_bytes(version, 0..=BASE))
+        }
+    }
 }

@@ -66,6 +66,10 @@ impl Tally {
 pub(super) struct Descriptors(TreeId, Arc<DescriptorTable>);
 
 impl Descriptors {
+    pub fn close_blobs(&self, id: u64) {
+        self.1.remove_for_blob_file(&(self.0, id).into());
+    }
+
     pub fn table(&self, id: u64, path: &Path) -> io::Result<Arc<File>> {
         let id = (self.0, id).into();
         let open = || {
@@ -208,14 +212,16 @@ impl Version {
         self.levels.iter().flatten().flatten()
     }
 
-    pub(super) fn stats(&self) -> impl Iterator<Item = &fs::Metadata> {
-        self.tables()
-            .map(|file| &*file.stat)
-            .chain(self.blobs.values().map(|blobs| &blobs.stat))
+    /// Returns the blob files that a table points into. The next merge deletes the others.
+    pub(super) fn referenced_blobs(&self) -> impl Iterator<Item = &Blobs> {
+        self.blobs.values().filter(|blobs| blobs.referenced_bytes > 0)
     }
 
     pub(super) fn stored_bytes(&self) -> u64 {
-        self.stats().map(fs::Metadata::len).sum()
+        self.tables()
+            .map(|file| file.stat.len())
+            .chain(self.blobs.values().map(|blobs| blobs.stat.len()))
+            .sum()
     }
 
     /// Returns all files, with the hashes that the library computed while it wrote them.
