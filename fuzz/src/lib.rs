@@ -6,6 +6,12 @@
 #[path = "../../crates/edge/tests/edge/fake.rs"]
 #[expect(dead_code, reason = "the edge's tests use all of it")]
 mod fake;
+/// The fake cluster excludes its own allocations from a count, which fuzz targets do not keep.
+mod allocations {
+    pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
+        work()
+    }
+}
 mod files;
 mod kafka_wire;
 mod port;

@@ -339,6 +339,32 @@ async fn unknown_outcome_is_retried_only_with_session() {
 }
 
 #[tokio::test]
+async fn doubt_survives_partial_progress() {
+    let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
+    let reply = machine::Reply {
+        index: machine::Index(11),
+        outcome: machine::Outcome::Applied("0".into()),
+    };
+    let served = serve(Fake::leading()).await;
+    served
+        .fake
+        .state
+        .lock()
+        .submits
+        .extend([lost(), lost(), Ok(reply), Err(SubmitError::DiskFull("full".into()))]);
+    let response = send(
+        &served,
+        &[SESSION, ("Seachange-Sequence", "1")],
+        &lines(&["transfer", "transfer"]),
+    )
+    .await;
+    assert_eq!(
+        outcomes(&response),
+        expect(&[("applied", "0"), ("unknown", "outcome_unknown")])
+    );
+}
+
+#[tokio::test]
 async fn overloaded_node_accepts_only_batch_prefix() {
     let served = serve(Fake::leading()).await;
     let full = || Err(SubmitError::Overloaded("full".into()));

@@ -125,9 +125,10 @@ impl Submission {
                 return Ok(());
             }
             if self.done > before {
-                // Reset the retry state, because its deadline and any unknown outcome belonged to commands that are now
-                // complete.
+                // The deadline belonged to commands that are now complete. An earlier attempt may still have applied the others.
+                let maybe_applied = retry.maybe_applied.take();
                 retry = router.begin();
+                retry.maybe_applied = maybe_applied;
             }
             match ended {
                 AttemptResult::NotLocal => {}
