@@ -186,6 +186,7 @@ impl Watchdog {
             .iter()
             .map(|(node, report)| (*node, report.unwrap_or_default().space));
         let spaces: BTreeMap<NodeId, Space> = spaces.chain([(group.node(), disk_space.space())]).collect();
+        disk_space.record_full_member(spaces.values().any(|space| *space < Space::Ample));
         let shortage = quorum_space::of(&group.voter_sets(), &spaces).filter(|space| *space < Space::Ample);
         // The leader checks its own disk when it admits a request, with a more recent measurement.
         disk_space.record_quorum(shortage.filter(|_| !responses.is_empty()).map(|limit| {

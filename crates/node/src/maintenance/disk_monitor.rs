@@ -24,7 +24,7 @@ pub async fn run(
     log_keep_entries: u64,
 ) {
     watch.report_rounds("disk monitor");
-    let mut rounds_since_download = 0;
+    let (mut rounds_since_download, mut has_discarded) = (0, false);
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let free = maintenance.lifecycle().free_bytes();
         match maintenance.backend().map_or(Ok(None), |backend| backend.usage()) {
@@ -35,6 +35,11 @@ pub async fn run(
                     working_space(&maintenance, usage, is_alone, disk_space.above_reserve()),
                 );
                 maintenance.wake_applier();
+                if !has_discarded && !maintenance.has_unverified_files() {
+                    has_discarded = maintenance
+                        .backend()
+                        .is_some_and(|backend| backend.discard_unconverted().is_ok());
+                }
             }
             Ok(None) => disk_space.record(free),
             Err(error) => return maintenance.lifecycle().state_failed(&error),
@@ -67,9 +72,13 @@ pub async fn run(
 /// Returns the free space that a compaction of the whole state needs, with the copy that a lone node has yet to make. Without it,
 /// deleting rows could not free any space. Blocks.
 fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_bytes: u64) -> u64 {
+    // Until the rows of a converted state are counted, its garbage would count too.
+    if usage.live_bytes.is_none() {
+        return 0;
+    }
     // The exact amount matters only near the limit.
     if spare_bytes / 4 > usage.stored_bytes {
-        return usage.compacted_bytes;
+        return usage.working_bytes;
     }
     let lifecycle = maintenance.lifecycle();
     let directories = [
@@ -77,6 +86,6 @@ fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_
         lifecycle.data().join("snapshots"),
     ];
     // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
-    let peak = usage.stored_bytes * (1 + u64::from(is_alone)) + usage.compacted_bytes;
+    let peak = usage.stored_bytes * (1 + u64::from(is_alone)) + usage.working_bytes;
     peak.saturating_sub(disk_usage(&directories))
 }

@@ -54,7 +54,7 @@ pub async fn run(
         let (catalog, is_low) = (watch.catalog(), disk_space.is_low());
         let is_alone = catalog.voters.len() <= 1;
         // Links cost nothing. But a member that downloads a large snapshot needs the log after it for longer.
-        let is_cheap = !is_alone && snapshot_store.newest_files().is_some() && !maintenance.is_serving_snapshot();
+        let is_cheap = !is_alone && snapshot_store.newest_files().is_some() && !maintenance.has_recipient();
         let cost_bytes = if is_cheap { 0 } else { snapshot_bytes };
         let set = catalog.setting(Setting::SnapshotLogBytes);
         let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), cost_bytes);
@@ -111,6 +111,7 @@ fn retains_garbage(maintenance: &Maintenance, disk_space: &DiskSpace, is_quiet: 
         return false;
     };
     let tolerated = match disk_space.above_reserve() {
+        1.. if maintenance.has_recipient() => return false,
         spare if spare <= usage.stored_bytes => usage.stored_bytes / 16,
         _ if is_quiet => usage.stored_bytes / 2,
         _ => return false,

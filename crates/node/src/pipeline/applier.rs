@@ -620,9 +620,7 @@ fn scan(
     };
     drop(view);
     backend.check_files()?;
-    if checks_rows && has_files {
-        backend.discard_unconverted()?;
-    }
+
     plan.streams.check(disk)?;
     log.check().map_err(|error| match error {
         store::log::Error::Disk { .. } | store::log::Error::Format(store::format::Error::Disk { .. }) => {

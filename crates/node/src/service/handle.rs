@@ -183,7 +183,11 @@ impl Handle {
 
     async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
         let leader_term = self.require_serving(|| Purpose::of_requests(requests))?;
-        await_replies(self.enqueue_batch(requests, leader_term)).await
+        let replies = await_replies(self.enqueue_batch(requests, leader_term)).await?;
+        if self.disk_space.has_full_member() && Purpose::of_requests(requests) == Purpose::MayUseReserve {
+            self.vitals.record_freed_space();
+        }
+        Ok(replies)
     }
 
     async fn propose_drain(&self, node: NodeId, body: Body) -> Result<Decision, SubmitError> {

@@ -142,7 +142,10 @@ mod tests {
             let summary = AppliedSummary {
                 catalog: catalog.into(),
                 comparison: comparison.into(),
-                marked: Some((Index(9), digest(own))),
+                marked: Some((
+                    Index(9),
+                    crate::state::pending_digest::PendingDigest::new(digest(own), Default::default()),
+                )),
                 ..AppliedSummary::default()
             };
             diverged(&summary, ME).is_some()

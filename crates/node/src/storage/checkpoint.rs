@@ -136,6 +136,16 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<CheckpointMeta>, RowSums), 
     Ok((meta, sums))
 }
 
+/// Reads the state machine's internal rows, and verifies their checksum.
+pub fn verify_system(view: &dyn View) -> Result<(), StorageProblem> {
+    let mut sums = RowSums::default();
+    view.scan(SYSTEM_TABLE, &[], None, false, &mut |key, row| {
+        sums.add(SYSTEM_TABLE, key, row);
+        true
+    })?;
+    check_system(view, &sums)
+}
+
 /// Compares the checksum of the state machine's internal rows with the stored checksum.
 ///
 /// # Errors

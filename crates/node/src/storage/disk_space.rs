@@ -4,7 +4,7 @@
 //! reverted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use machine::log::codec::Codec;
 use machine::{Body, Entry, Request, RequestsBy, SubmitError};
@@ -70,6 +70,7 @@ struct Shared {
     free: AtomicU64,
     /// The space that is held back for compactions, in addition to the reserve.
     headroom: AtomicU64,
+    has_full_member: AtomicBool,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
     quorum: Mutex<Option<(Space, String)>>,
     /// The free space below which this node, as a follower, rejects ordinary entries.
@@ -85,6 +86,7 @@ impl DiskSpace {
             free: AtomicU64::new(u64::MAX),
             quorum: Mutex::default(),
             headroom: AtomicU64::new(0),
+            has_full_member: AtomicBool::new(false),
             floor: AtomicU64::new(reserve / 2),
         }))
     }
@@ -182,6 +184,15 @@ impl DiskSpace {
     /// Records the space of the best available quorum, unless it is ample, with the names of the voters that limit it.
     pub fn record_quorum(&self, shortage: Option<(Space, String)>) {
         *self.0.quorum.lock() = shortage;
+    }
+
+    /// Records whether any member has less free space than its reserve.
+    pub fn record_full_member(&self, is_full: bool) {
+        self.0.has_full_member.store(is_full, Ordering::Relaxed);
+    }
+
+    pub fn has_full_member(&self) -> bool {
+        self.0.has_full_member.load(Ordering::Relaxed)
     }
 
     /// Returns the entries that this node can store as a follower.
@@ -300,13 +311,48 @@ mod tests {
     }
 
     #[test]
+    fn only_document_deletions_may_use_reserve() {
+        let purpose = |application: &str, second: &str| {
+            let payload = format!(r#"{{"writes":[{{"id":"a","how":"delete"}},{{"id":"b","how":"{second}"}}]}}"#).into();
+            let (application, command) = (application.to_owned(), "write".to_owned());
+            in_log(Body::Requests(vec![Request {
+                caller: None,
+                idempotency_key: None,
+                application,
+                command,
+                version: 1,
+                payload,
+            }]))
+        };
+        assert_eq!(purpose("documents", "delete"), Purpose::MayUseReserve);
+        assert_eq!(
+            [purpose("documents", "replace"), purpose("ledger", "delete")],
+            [Purpose::Normal; 2]
+        );
+    }
+
+    #[test]
+    fn working_space_is_held_back() {
+        let disk_space = DiskSpace::new(1000);
+        disk_space.record_with_working_space(5000, 4500);
+        assert!(disk_space.check(Purpose::Normal).is_ok());
+        disk_space.record_with_working_space(4999, 4500);
+        assert!(disk_space.check(Purpose::Normal).is_err() && disk_space.check(Purpose::MayUseReserve).is_ok());
+    }
+
+    #[test]
     fn ending_a_change_may_use_reserve() {
         for ends in [Step::Abort, Step::Revert, Step::Finalize, Step::Confirm] {
             assert_eq!(in_log(step(ends, 10)), Purpose::MayUseReserve, "{ends:?}");
             assert_eq!(in_log(step(ends, RESERVE_ENTRY_BYTES_MAX)), Purpose::Normal, "{ends:?}");
         }
         assert_eq!(in_log(step(Step::Switch, 0)), Purpose::Normal);
-        assert_eq!(in_log(Body::OpenSession), Purpose::Normal);
+        assert_eq!(in_log(Body::MarkDigest), Purpose::Normal);
+        assert_eq!(
+            in_log(Body::OpenSession),
+            Purpose::MayUseReserve,
+            "deletions need a session"
+        );
         assert_eq!(
             Purpose::in_log(&[0xff]),
             Purpose::Normal,

@@ -286,8 +286,19 @@ impl Maintenance {
 
     /// Returns whether a member or a client may still be downloading a snapshot from this node.
     pub(crate) fn is_serving_snapshot(&self) -> bool {
+        self.has_served_within(SNAPSHOT_CHUNK_TIMEOUT)
+    }
+
+    /// Returns whether a member may still be downloading or installing a snapshot, and will then need the log after it.
+    pub(crate) fn has_recipient(&self) -> bool {
+        const INSTALLED_BYTES_PER_SECOND: u64 = 20 << 20;
+        let installing = Duration::from_secs(self.0.snapshot_store.created_bytes() / INSTALLED_BYTES_PER_SECOND);
+        self.has_served_within(SNAPSHOT_CHUNK_TIMEOUT + installing)
+    }
+
+    fn has_served_within(&self, period: Duration) -> bool {
         let (running, ended) = *self.0.downloads.lock();
-        running > 0 || ended.is_some_and(|at| self.0.environment.clock.now() < at + SNAPSHOT_CHUNK_TIMEOUT)
+        running > 0 || ended.is_some_and(|at| self.0.environment.clock.now() < at + period)
     }
 
     /// Marks a request that is part of the download of a snapshot, until the result is dropped.

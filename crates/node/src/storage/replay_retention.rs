@@ -101,7 +101,7 @@ impl ReplayRetention {
         self.hold(None)?;
         if let Some(before) = before {
             // The space is needed, so delete the snapshot even if that forces a download to start over.
-            self.0.snapshot_store.drop_old(before)?;
+            self.0.snapshot_store.drop_old(before, 1)?;
         }
         Ok(())
     }

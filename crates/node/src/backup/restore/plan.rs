@@ -3,6 +3,7 @@
 use environment::BoxFuture;
 use machine::{Body, ChangeId, Index, TimeMs};
 
+use crate::backup::names::SegmentName;
 use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
 
 /// The state to restore.
@@ -112,6 +113,28 @@ impl Plan {
             backup_end: inventory.last_entry(),
             chain,
             later: later.collect(),
+        })
+    }
+
+    /// Returns a plan for the same state from an earlier snapshot, if `error` concerns a state file of this plan's snapshot.
+    #[must_use]
+    pub fn fallback(&self, all: &[Inventory], error: &Error) -> Option<Plan> {
+        let Error::Object { key, .. } = error else {
+            return None;
+        };
+        let name = key
+            .strip_prefix(&self.history.directory(SegmentName::DIRECTORY))?
+            .strip_prefix('/')?;
+        SegmentName::parse(name).filter(|name| name.is_state_file() && !error.is_transient())?;
+        let mut all = all.to_vec();
+        all.iter_mut()
+            .find(|it| it.history == self.history)?
+            .snapshots
+            .retain(|snapshot| *snapshot < self.snapshot);
+        let earlier = Plan::from_names(&all, Some(&self.history.epoch.to_string()), Target::Index(self.last)).ok()?;
+        Some(Plan {
+            backup_end: self.backup_end,
+            ..earlier
         })
     }
 

@@ -56,7 +56,7 @@ impl Source {
     }
 
     /// Sends a request, and fails if no part of the response arrives for `limit`.
-    async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
+    pub(super) async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
         self.send(Frame::new(kind, 0, body), limit).await?;
         Ok(self.receive(limit).await?.body)
     }

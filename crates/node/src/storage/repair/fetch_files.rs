@@ -78,6 +78,15 @@ impl Source {
             let body = |from| FileRequest { from, ..request }.to_bytes();
             self.pipelined(Kind::SnapshotFileRead, body, present..file.bytes, (&*opened, path))
                 .await?;
+            if present >= file.bytes {
+                // An empty read keeps the other node from releasing the snapshot and the log after it.
+                self.call(
+                    Kind::SnapshotFileRead,
+                    body(file.bytes),
+                    crate::limits::SNAPSHOT_CHUNK_TIMEOUT,
+                )
+                .await?;
+            }
             let checked: io::Result<()> = opened.sync_data().and_then(|()| file.verify(path));
             // After a failed sync, the file could be read but is not durable.
             match checked.inspect_err(|_| drop(disk.remove_file(path))) {

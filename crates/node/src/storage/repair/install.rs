@@ -156,12 +156,23 @@ fn load_state(
         disk.remove_dir_all(&directory)?;
     }
     if let Some(files) = reader.files() {
+        if files.is_copy
+            && disk
+                .free_bytes(context.lifecycle.data())
+                .is_ok_and(|free| free / 2 < files.bytes())
+        {
+            // Only a rebuild installs such a snapshot. It has verified the snapshot, and never uses the damaged state again.
+            disk.remove_dir_all(&context.lifecycle.state_directory(generation - 1))
+                .ok();
+        }
         // Links need no space, but the snapshot of a lone node must remain a second copy.
-        files.install(
+        let installed = files.install(
             path,
             &directory,
             if files.is_copy { Origin::Copy } else { Origin::Link },
-        )?;
+        );
+        // A partial copy could fill the disk, and the node would then not start.
+        installed.inspect_err(|_| drop(disk.remove_dir_all(&directory)))?;
         return adopted_level(&*(context.backend)(&directory)?.view(), reader.header());
     }
     let members = reader.header().members.clone();

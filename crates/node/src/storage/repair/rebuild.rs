@@ -178,6 +178,11 @@ async fn from_peer(
     source.bundle(context.lifecycle.data(), download.at_least).await?;
     sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
     let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
+    // Wrong rows in that member's files may be the reason for this rebuild. Another member is then tried.
+    let reader = snapshot::Reader::open(&*context.environment.disk, &bundle.snapshot)?;
+    if reader.files().is_some() {
+        reader.rows(|_, _, _| Ok::<(), RepairError>(()))?;
+    }
     install(context, &bundle, download.handling).await.map(drop)
 }
 

@@ -299,7 +299,10 @@ impl SnapshotStore {
         snapshot.list.verify(&path, |file| {
             !verified.contains(&key(file)) || !disk.exists(&snapshot.path_of(file)).unwrap_or(false)
         })?;
-        verified.extend(snapshot.list.files.iter().map(key));
+        // Two copies of a file can have different disk blocks.
+        if !snapshot.list.is_copy {
+            verified.extend(snapshot.list.files.iter().map(key));
+        }
         Ok(())
     }
 

@@ -278,7 +278,10 @@ impl SnapshotStore {
             shared.disk.remove_file(&path).map_err(failed)?;
         }
         let written = match view.files() {
-            Some(files) => self.write_files(&header, files, plan.is_alone),
+            Some(files) if plan.is_alone => {
+                checkpoint::verify_system(view).and_then(|()| self.write_files(&header, files, true))
+            }
+            Some(files) => self.write_files(&header, files, false),
             None => self.write_rows(&path, &header, view),
         };
         if written.is_err() {
@@ -345,16 +348,16 @@ impl SnapshotStore {
         let mut current = self.0.pinned.lock();
         let before = std::mem::replace(&mut *current, pinned);
         let unused = before.filter(|before| Some(*before) != pinned && !self.0.read.lock().contains(before));
-        unused.map_or(Ok(()), |index| self.drop_old(index))
+        unused.map_or(Ok(()), |index| self.drop_old(index, SNAPSHOTS_RETAINED))
     }
 
-    /// Deletes the snapshot at `index`, even if it is being read, unless it is one of the newest. This call blocks.
+    /// Deletes the snapshot at `index`, even if it is being read, unless it is one of the `retained` newest. This call blocks.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn drop_old(&self, index: Index) -> Result<(), Error> {
+    pub fn drop_old(&self, index: Index, retained: usize) -> Result<(), Error> {
         let all = self.0.snapshots.list()?;
-        if all.iter().rev().skip(SNAPSHOTS_RETAINED).any(|old| *old == index) {
+        if all.iter().rev().skip(retained).any(|old| *old == index) {
             self.remove(index)
         } else {
             Ok(())

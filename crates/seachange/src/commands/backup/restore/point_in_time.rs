@@ -7,6 +7,7 @@ use host::Registry;
 use machine::{ChangeId, Index, TimeMs};
 use node::RestoreOptions;
 use node::backup::restore::{Outcome, Plan, Request, Target, restore};
+use node::backup::{Bucket, Inventory};
 use serde_json::json;
 
 use super::staging::Staging;
@@ -76,33 +77,13 @@ pub(super) async fn run(
     options: RestoreOptions<'_>,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let (flags, data) = (&arguments.bucket, &arguments.data);
+    let flags = &arguments.bucket;
     let (bucket, epochs) = flags.open_one(&arguments.from, environment).await?;
     let target = arguments.target.target();
     let plan = Plan::find(&bucket, &epochs, flags.epoch.as_deref(), target)
         .await
         .map_err(explain)?;
-    output::progress(format!(
-        "restoring entry {} of cluster {}, epoch {}, from the snapshot at entry {}",
-        plan.last,
-        plan.history.cluster.name(),
-        plan.history.epoch,
-        plan.snapshot.index
-    ));
-    let staging = Staging::create(&*environment.disk, &arguments.from, data)?;
-    let progress = Progress::new(None, arguments.json);
-    let request = Request {
-        plan: &plan,
-        data,
-        options,
-        registry: &Registry::new(Vec::new()),
-        ignores_digests: arguments.ignore_digests,
-        on_progress: &|step| progress.show(0, || step),
-    };
-    let outcome = restore(&bucket, backend, request).await;
-    progress.clear();
-    let outcome = outcome.map_err(explain).inspect_err(|_| staging.discard_data())?;
-    drop(staging);
+    let (plan, outcome) = restore_from_intact_base(arguments, options, environment, (&bucket, &epochs), plan).await?;
 
     let mut warnings = security::warnings(&outcome.catalog, options);
     let undone = outcome.undone_revocations.iter();
@@ -139,6 +120,48 @@ pub(super) async fn run(
         &outcome.catalog,
         (warnings, details, note),
     )
+}
+
+/// Restores the state of `plan`, from an earlier snapshot if a file of the planned one is lost. Returns the plan that succeeded.
+async fn restore_from_intact_base(
+    arguments: &Arguments,
+    options: RestoreOptions<'_>,
+    environment: &Environment,
+    (bucket, epochs): (&Bucket, &[Inventory]),
+    mut plan: Plan,
+) -> anyhow::Result<(Plan, Outcome)> {
+    let data = &arguments.data;
+    loop {
+        output::progress(format!(
+            "restoring entry {} of cluster {}, epoch {}, from the snapshot at entry {}",
+            plan.last,
+            plan.history.cluster.name(),
+            plan.history.epoch,
+            plan.snapshot.index
+        ));
+        let staging = Staging::create(&*environment.disk, &arguments.from, data)?;
+        let progress = Progress::new(None, arguments.json);
+        let request = Request {
+            plan: &plan,
+            data,
+            options,
+            registry: &Registry::new(Vec::new()),
+            ignores_digests: arguments.ignore_digests,
+            on_progress: &|step| progress.show(0, || step),
+        };
+        let outcome = restore(bucket, backend, request).await;
+        progress.clear();
+        let error = match outcome {
+            Ok(outcome) => return Ok((plan, outcome)),
+            Err(error) => error,
+        };
+        staging.discard_data();
+        let Some(earlier) = plan.fallback(epochs, &error) else {
+            return Err(explain(error).into());
+        };
+        output::progress(format!("warning: {error}; trying an earlier snapshot"));
+        plan = earlier;
+    }
 }
 
 fn replay_warnings(outcome: &Outcome) -> impl Iterator<Item = String> {
