@@ -180,7 +180,7 @@ groups:
           runbook: "docs/runbooks/full-disk.md"
 
       - alert: SeachangeDiskFilling
-        expr: seachange_disk_free_bytes / seachange_disk_total_bytes < 0.1
+        expr: (seachange_disk_free_bytes - seachange_disk_reserved_bytes or seachange_disk_free_bytes) / seachange_disk_total_bytes < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -188,7 +188,7 @@ groups:
           runbook: "docs/runbooks/full-disk.md"
 
       - alert: SeachangeDiskFullSoon
-        expr: predict_linear(seachange_disk_free_bytes[6h], 24 * 3600) < 0
+        expr: predict_linear(seachange_disk_free_bytes[6h], 24 * 3600) < (predict_linear(seachange_disk_reserved_bytes[6h], 24 * 3600) or seachange_disk_free_bytes * 0)
         for: 30m
         labels: {severity: warning}
         annotations:
