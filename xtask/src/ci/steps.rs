@@ -6,7 +6,7 @@ use crate::peers::{cargo, run_checked};
 use crate::test_runner::{self, Scope};
 use crate::{
     alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, peers, python,
-    releases, repository, semver, tidy, typescript,
+    releases, repository, semver, storage, tidy, typescript,
 };
 use Phase::{Compile, Finish, Prepare, Wait};
 use Tier::{Always, Full, Smoke};
@@ -80,6 +80,7 @@ pub const ALL: &[Step] = &[
     step("typescript", Full, Wait, typescript::suite),
     step("kafka", Full, Wait, kafka::suite),
     step("kafka-releases", Full, Wait, kafka::client_releases),
+    step("storage", Full, Wait, |root| storage::run(root, &[])),
     step("clippy", Always, Compile, |root| {
         run_cargo(
             root,

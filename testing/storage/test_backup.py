@@ -1,0 +1,122 @@
+"""Uploads file snapshots to a continuous backup in a directory."""
+
+import io
+import struct
+import unittest
+
+from model import Model
+from node import Node, Workspace
+
+FORMAT_PREFIX_BYTES = 12
+
+
+def varint(reader):
+    (byte,) = reader.read(1)
+    return byte if byte < 0x80 else byte & 0x7F | varint(reader) << 7
+
+
+def state_objects(manifest):
+    """Returns the paths of the state files that a `Manifest` (crates/node/src/backup/objects.rs) lists."""
+    reader, objects = io.BytesIO(manifest.read_bytes()[FORMAT_PREFIX_BYTES:]), set()
+    for _ in range(varint(reader)):
+        stream, size, digest = reader.read(varint(reader)), varint(reader), int.from_bytes(reader.read(16), "little")
+        name = f"{size:020}-{digest:032x}-{varint(reader)}-{varint(reader):016x}"
+        if stream == b"_state":
+            objects.add(manifest.parents[1] / "segments/_state" / name)
+    return objects
+
+
+def contents(objects):
+    """Returns the size and the hash of each object."""
+    return {tuple(path.name.split("-")[:2]) for path in objects}
+
+
+def total_bytes(objects):
+    return sum(path.stat().st_size for path in objects)
+
+
+class Backup(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(Workspace())
+        self.node, self.model = Node(self.workspace, "a"), Model()
+        self.bucket = self.workspace.directory / "backup"
+        self.bucket.mkdir()
+        self.clock, self.offset_minutes = self.workspace.directory / "clock", 0
+        self.clock.write_bytes(struct.pack("q", 0))
+        self.variables = {"LD_PRELOAD": self.workspace.compile("clock_offset.c"), "CLOCK_OFFSET_FILE": str(self.clock)}
+
+    def start(self, *flags):
+        self.node.start(f"--backup-url={self.bucket.as_uri()}", *flags, variables=self.variables)
+        self.node.await_scrub()
+
+    def advance_clock(self, minutes):
+        self.offset_minutes += minutes
+        with self.clock.open("r+b") as file:
+            file.write(struct.pack("q", self.offset_minutes * 60))
+
+    def write(self):
+        """Changes a few rows, which also advances log time, and waits until the backup has the entry."""
+        self.model.churn(self.node)
+        index = self.node.status()["applied"]
+        self.node.until("the upload of the log", lambda: self.node.metric("backup_index") >= index)
+
+    def manifests(self):
+        return sorted(self.bucket.glob("**/snapshots/*.done"))
+
+    def stored(self):
+        return set(self.bucket.glob("**/segments/_state/*"))
+
+    def await_snapshot(self, count):
+        self.node.until(f"snapshot {count}", lambda: len(self.manifests()) == count)
+        self.write()
+        return state_objects(self.manifests()[-1])
+
+    def next_snapshot(self):
+        count = len(self.manifests())
+        self.advance_clock(61)
+        self.write()
+        return self.await_snapshot(count + 1)
+
+    def check_restore(self, name):
+        restored = Node(self.workspace, name)
+        self.workspace.run("restore", f"--from={self.bucket.as_uri()}", f"--data={restored.data}")
+        restored.start()
+        self.model.check(restored)
+        restored.verify()
+
+    def test_backup_retains_two_independent_bases(self):
+        self.node.start()
+        self.node.await_conversion()
+        # Compactions do not rewrite this blob file, so every snapshot contains it.
+        self.model.put_blobs(self.node, "large")
+        self.node.verify()
+        self.start("--backup-snapshot-hours=1")
+        first, second = self.await_snapshot(1), self.next_snapshot()
+        self.assertTrue(contents(first) & contents(second))
+        self.assertFalse(first & second)
+
+        modified = {path: path.stat().st_mtime_ns for path in self.stored()}
+        third = self.next_snapshot()
+        uploaded = {path for path in self.stored() if path.stat().st_mtime_ns != modified.get(path)}
+        self.assertFalse(second & third)
+        self.assertEqual(contents(uploaded), contents(third) - contents(first))
+        self.assertLess(total_bytes(uploaded), total_bytes(third) / 4)
+
+        # All three snapshots leave the window. Retention runs every ten minutes, and compares log times.
+        manifests = self.manifests()
+        self.start("--backup-retain-hours=1")
+        for minutes in (120, 11):
+            self.write()
+            self.advance_clock(minutes)
+        self.node.until("retention", lambda: not self.stored() & (first - third))
+        self.write()
+        self.node.verify()
+        self.node.kill()
+        self.assertEqual(self.manifests(), manifests[1:])
+        self.assertEqual(self.stored(), second | third)
+        self.workspace.run("backup", "verify", f"--from={self.bucket.as_uri()}")
+        self.check_restore("from-newest")
+
+        for path in third:
+            path.unlink()
+        self.check_restore("from-older")
