@@ -248,8 +248,6 @@ pub const LOG_PURGE_ENTRIES_MIN: u64 = 64;
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(3600);
 /// Number of snapshots retained: the newest, and the previous one for downloads that are still in progress.
 pub const SNAPSHOTS_RETAINED: usize = 2;
-/// The level from which the state is a plain tree, and snapshots list its files.
-pub const FILE_SNAPSHOT_LEVEL: machine::Level = machine::Level(4);
 /// Maximum number of older snapshots that are retained while they are being downloaded.
 pub const SNAPSHOTS_IN_USE_MAX: usize = 2;
 /// Size of a snapshot or segment chunk, which is sent in one frame.

@@ -1,8 +1,10 @@
 //! Measures free disk space.
 
+use std::sync::atomic::Ordering;
+
 use machine::Index;
-use store::state::Usage;
 use store::state::files::disk_usage;
+use store::state::{Reclaim, Usage};
 use tracing::warn;
 
 use crate::background::StateWatch;
@@ -28,13 +30,23 @@ pub async fn run(
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let free = maintenance.lifecycle().free_bytes();
         match maintenance.backend().map_or(Ok(None), |backend| backend.usage()) {
-            Ok(Some(usage)) => {
+            Ok(Some(mut usage)) => {
+                maintenance
+                    .snapshot_store()
+                    .set_starved_bytes(if usage.reclaim == Reclaim::Starved {
+                        usage.working_bytes
+                    } else {
+                        0
+                    });
+                let unsaved = watch.state.activity.unsaved_bytes.load(Ordering::Relaxed);
+                (usage.stored_bytes, usage.working_bytes) =
+                    (usage.stored_bytes + unsaved, usage.working_bytes + unsaved);
                 let is_alone = watch.catalog().voters.len() <= 1;
                 disk_space.record_with_working_space(
                     free,
                     working_space(&maintenance, usage, is_alone, disk_space.above_reserve()),
                 );
-                maintenance.wake_applier();
+                maintenance.wake_applier(disk_space.is_low());
                 if !has_discarded && !maintenance.has_unverified_files() {
                     has_discarded = maintenance
                         .backend()

@@ -9,6 +9,7 @@ use environment::Instant;
 use machine::{Index, NodeId, Setting};
 use store::log::Log;
 use store::snapshot::Header;
+use store::state::Reclaim;
 use tracing::warn;
 
 use crate::background::StateWatch;
@@ -73,7 +74,7 @@ pub async fn run(
             || retains_garbage(&maintenance, &disk_space, watch.now() - quiet_since >= QUIET_AFTER);
         let is_due = staggered_bytes >= interval_bytes && !is_postponed
             || frees_space
-            || is_alone && lacks_copy(&maintenance, &disk_space);
+            || is_alone && has_wrong_kind(&maintenance, &disk_space);
         if !is_due || !backoff.allows(watch.now(), disk_space.snapshot_budget()) {
             continue;
         }
@@ -119,15 +120,19 @@ fn retains_garbage(maintenance: &Maintenance, disk_space: &DiskSpace, is_quiet: 
     maintenance.snapshot_store().obsolete_bytes(&*backend.view()) > tolerated.max(GARBAGE_BYTES_MIN)
 }
 
-/// Returns whether the newest snapshot shares the state's files, although the disk has space for a copy.
-fn lacks_copy(maintenance: &Maintenance, disk_space: &DiskSpace) -> bool {
-    maintenance
-        .snapshot_store()
-        .newest_files()
-        .is_some_and(|newest| !newest.list.is_copy)
-        && maintenance
-            .usage()
-            .is_some_and(|usage| usage.stored_bytes + GARBAGE_BYTES_MIN < disk_space.snapshot_budget())
+/// Returns whether a lone node's snapshot shares the state's files although a copy would fit, or is a copy that keeps the disk full.
+fn has_wrong_kind(maintenance: &Maintenance, disk_space: &DiskSpace) -> bool {
+    let (snapshot_store, budget) = (maintenance.snapshot_store(), disk_space.snapshot_budget());
+    let has_space = maintenance.usage().is_some_and(|usage| {
+        let compaction_bytes = if usage.reclaim == Reclaim::NotDue {
+            0
+        } else {
+            usage.working_bytes
+        };
+        usage.stored_bytes + compaction_bytes + GARBAGE_BYTES_MIN < budget
+    });
+    has_space && snapshot_store.newest_files().is_some_and(|newest| !newest.list.is_copy)
+        || snapshot_store.copy_blocks_compaction(budget)
 }
 
 /// The delay after failed attempts, each of which may write as much as the disk allows.

@@ -19,8 +19,8 @@ use store::streams::{Streams, Trimmed};
 use tracing::info;
 
 use crate::limits::{
-    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL,
-    FILE_SNAPSHOT_LEVEL, PARK_RETRY, REHEARSAL_BACKLOG_MAX,
+    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL, PARK_RETRY,
+    REHEARSAL_BACKLOG_MAX,
 };
 use crate::metrics::Metrics;
 use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
@@ -29,10 +29,14 @@ use crate::state::pending_digest::PendingDigest;
 use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
 use crate::state::shared_state::SharedState;
+use crate::storage::FILE_SNAPSHOT_LEVEL;
 use crate::storage::applier_message::{ApplierMessage, Depth, RowsAsOf};
 use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
 use crate::storage::error::StorageError;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
+
+/// The interval between checkpoints while the disk is full.
+const URGENT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason that the applier stopped before the node did.
 #[derive(Debug, thiserror::Error)]
@@ -107,6 +111,7 @@ impl Applier {
     ) -> Result<(), ApplierError> {
         let mut checkpoints = Checkpoints {
             running: false,
+            interval: CHECKPOINT_INTERVAL,
             last: self.environment.clock.now(),
             applying: Duration::ZERO,
             trimmed: Trimmed::default(),
@@ -472,7 +477,13 @@ impl Applier {
                 checkpoints.requests.waiting.checks_rows |= depth == Depth::Rows;
                 checkpoints.requests.waiting.scans.push(done);
             }
-            ApplierMessage::Tick => {}
+            ApplierMessage::Tick { is_urgent } => {
+                checkpoints.interval = if is_urgent {
+                    URGENT_CHECKPOINT_INTERVAL
+                } else {
+                    CHECKPOINT_INTERVAL
+                }
+            }
             ApplierMessage::View(done) => checkpoints.requests.waiting.views.push(done),
             ApplierMessage::Stop(done) => {
                 let end = match self.last_checkpoint(checkpoints) {
@@ -519,10 +530,14 @@ impl Applier {
     }
 
     fn checkpoint_if_due(&mut self, checkpoints: &mut Checkpoints) -> Result<(), StorageError> {
+        let shared = self.shared.read();
+        self.applied_state
+            .activity
+            .unsaved_bytes
+            .store(shared.state.unsaved_bytes() as u64, Ordering::Relaxed);
         if checkpoints.running {
             return Ok(());
         }
-        let shared = self.shared.read();
         let (bytes, offsets) = (shared.state.dirty_bytes(), shared.machine.unsaved_precopy_offsets());
         let converts =
             shared.machine.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL && shared.state.backend().can_convert();
@@ -535,7 +550,7 @@ impl Applier {
         // its commands would be replayed.
         let is_large =
             bytes >= bytes_max || checkpoints.applying >= applying_max || offsets >= CHECKPOINT_COPIED_OFFSETS;
-        let is_due = is_large || converts || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
+        let is_due = is_large || converts || (bytes > 0 && waited >= checkpoints.interval);
         // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
         // for a long time.
         if !requested && !is_due && !self.streams.has_new_trims() {
@@ -640,6 +655,8 @@ fn scan(
 
 struct Checkpoints {
     running: bool,
+    /// The longest time for which modified rows stay only in memory.
+    interval: Duration,
     last: Instant,
     /// Time spent applying entries since the last checkpoint began.
     applying: Duration,

@@ -114,7 +114,7 @@ impl Handle {
         let term = self.require_leading()?;
         self.disk_space.check(Purpose::Normal).or_else(|full| {
             // Below this level, followers would reject a deletion, and it would free no space.
-            let frees_space = self.applied_state.catalog().cluster.level >= crate::limits::FILE_SNAPSHOT_LEVEL;
+            let frees_space = self.applied_state.catalog().cluster.level >= crate::storage::FILE_SNAPSHOT_LEVEL;
             if frees_space {
                 self.disk_space.check(purpose())
             } else {

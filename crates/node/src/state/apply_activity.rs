@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct ApplyActivity {
     entry: AtomicU64,
+    /// The size of the rows that no completed checkpoint contains.
+    pub unsaved_bytes: AtomicU64,
     awaits_checkpoint: AtomicBool,
     /// The start of the running checkpoint, and the duration of the previous one.
     checkpoint: Mutex<(Option<Instant>, Duration)>,

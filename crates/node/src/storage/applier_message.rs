@@ -40,7 +40,10 @@ pub enum ApplierMessage {
     /// Delete a stream's offloaded segments before the offset from the local disk, after the next checkpoint.
     Evict(String, Offset, oneshot::Sender<()>),
     /// Write a checkpoint if one is due. An idle applier would not notice that.
-    Tick,
+    Tick {
+        /// Whether the disk is full. Deleted rows free their space only after a checkpoint.
+        is_urgent: bool,
+    },
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }

@@ -17,9 +17,9 @@ use tracing::warn;
 
 use super::error::StorageError;
 use super::snapshots::StorageProblem;
-use crate::limits::FILE_SNAPSHOT_LEVEL;
 use crate::state::pending_digest::PendingDigest;
 use crate::state::shared_state::SharedState;
+use crate::storage::FILE_SNAPSHOT_LEVEL;
 
 /// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
 const MEMBERS_KEY: &[u8] = b"members";

@@ -171,8 +171,8 @@ impl Maintenance {
     }
 
     /// Lets an idle applier write a checkpoint that has become due.
-    pub(crate) fn wake_applier(&self) {
-        self.0.applier.send(ApplierMessage::Tick).ok();
+    pub(crate) fn wake_applier(&self, is_urgent: bool) {
+        self.0.applier.send(ApplierMessage::Tick { is_urgent }).ok();
     }
 
     /// Deletes the files of a failed download, unless another is in progress. Blocks.

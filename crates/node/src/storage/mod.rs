@@ -10,3 +10,6 @@ pub(crate) mod maintenance;
 pub(crate) mod repair;
 pub(crate) mod replay_retention;
 pub(crate) mod snapshots;
+
+/// The level from which the state is a plain tree, and snapshots list its files.
+pub const FILE_SNAPSHOT_LEVEL: machine::Level = machine::Level(4);

@@ -369,7 +369,7 @@ fn trim_succeeds_on_full_disk() {
         let a = world.start("a", &[], None).await;
         let full = timeout(&world.environment, WAIT_TIMEOUT, async {
             loop {
-                match a.cluster.propose(Body::OpenSession).await {
+                match a.cluster.propose(Body::MarkDigest).await {
                     Err(SubmitError::DiskFull(_)) => return,
                     // The node has not checked the disk yet, or is not the leader yet.
                     Ok(_) | Err(_) => world.environment.sleep(Duration::from_millis(20)).await,

@@ -39,7 +39,7 @@ pub use deferred::Correction;
 pub use disk::{DiskBackend, DiskOptions};
 pub use error::Error;
 pub use memory::MemoryBackend;
-pub use size::{Footprint, Size, Usage, write_budget};
+pub use size::{Footprint, Reclaim, Size, Usage, write_budget};
 pub(crate) use tree::{Version, check_cancellation, open_frozen};
 
 use crate::limits::{STATE_CACHE_BYTES, STATE_SPARE_BYTES_MAX};
@@ -230,6 +230,12 @@ impl State {
     #[must_use]
     pub fn dirty_bytes(&self) -> usize {
         self.rows.dirty().bytes()
+    }
+
+    /// Like [`State::dirty_bytes`], but includes the checkpoint in progress.
+    #[must_use]
+    pub fn unsaved_bytes(&self) -> usize {
+        self.dirty_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.bytes())
     }
 
     /// Returns the hits and misses of the read cache since the state was opened. Reads of recently written rows count

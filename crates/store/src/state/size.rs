@@ -78,6 +78,17 @@ pub struct Usage {
     pub stored_bytes: u64,
     /// The free space that reclaiming the difference needs.
     pub working_bytes: u64,
+    pub reclaim: Reclaim,
+}
+
+/// The state of the compaction that frees the space of overwritten and deleted rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Reclaim {
+    #[default]
+    NotDue,
+    Running,
+    /// It is due, but its output does not fit on the disk.
+    Starved,
 }
 
 /// Returns the number of bytes that a background job may write. Only a job that frees space or that writes depend on

@@ -213,7 +213,6 @@ async fn start_applying(
         retained,
     } = stores;
     let members = checkpoint::load_members(&shared.state).map_err(StartError::store)?;
-    let sums = checkpoint::load_sums(&shared.state).map_err(StartError::store)?;
     let (applied, reader, flushed) = (shared.machine.applied(), streams.reader(), Arc::<Progress>::default());
     let queue = Queue::new(peers.metrics().clone(), config.buffers.apply_queue_bytes);
     flushed.set(log.flushed().unwrap_or_default());
@@ -250,12 +249,11 @@ async fn start_applying(
         metrics: peers.metrics().clone(),
         checkpoint_after: checkpoint_after(peers.node(), config.buffers.checkpoint_bytes),
         dirty_bytes_max: config.buffers.checkpoint_bytes * DIRTY_CHECKPOINTS_MAX,
-        sums,
+        sums: checkpoint::load_sums(&shared.read().state).map_err(StartError::store)?,
         snapshot_store: retained.snapshot_store().clone(),
         applied_bytes: applied_bytes.clone(),
     };
-    let (sender, receiver) = mpsc::unbounded_channel();
-    let backend = shared.read().state.backend();
+    let ((sender, receiver), backend) = (mpsc::unbounded_channel(), shared.read().state.backend());
     let maintenance = Maintenance::new(peers, &backend, retained, lifecycle, applied_state, sender.clone());
     run_applier(environment, applier, sender.clone(), receiver, lifecycle);
     Ok(Applying {

@@ -139,6 +139,7 @@ pub async fn open(
         &mut identity,
     )
     .await?;
+    remove_other_generations(&lifecycle);
     // An installed snapshot can have a higher level than the data that it replaced.
     let level = stores.shared.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
@@ -155,6 +156,19 @@ pub async fn open(
         stores,
     };
     Ok((lock, opened))
+}
+
+/// Deletes the previous state, or a partial next one, which an interrupted installation leaves behind.
+fn remove_other_generations(lifecycle: &Lifecycle) {
+    let (disk, current) = (lifecycle.disk(), lifecycle.metadata().generation);
+    for generation in [current.checked_sub(1), current.checked_add(1)].into_iter().flatten() {
+        let directory = lifecycle.state_directory(generation);
+        if disk.exists(&directory).unwrap_or(false)
+            && let Err(error) = disk.remove_dir_all(&directory)
+        {
+            warn!(%error, directory = %directory.display(), "cannot delete an unused state; it still uses disk space");
+        }
+    }
 }
 
 /// Opens the stores, and repairs the damage that it finds. A repair can change `identity`.

@@ -17,12 +17,12 @@ use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
 use super::fetch_files::PARTS;
 use crate::limits::{
-    DISK_START_BYTES_MIN, FILE_SNAPSHOT_LEVEL, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT,
-    SNAPSHOT_CREATE_TIMEOUT,
+    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
 use crate::peer::report::{self, Report, ReportRequest};
+use crate::storage::FILE_SNAPSHOT_LEVEL;
 use crate::storage::error::StorageError;
 use crate::storage::history::{self, Position};
 use crate::storage::snapshots::ChunkRequest;

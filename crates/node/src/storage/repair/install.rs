@@ -210,7 +210,7 @@ fn adopted_level(view: &dyn store::state::View, header: &Header) -> Result<Level
         level = machine::level_in(SYSTEM_TABLE, key, row);
         level.is_none()
     })?;
-    Ok(level.unwrap_or(crate::limits::FILE_SNAPSHOT_LEVEL))
+    Ok(level.unwrap_or(crate::storage::FILE_SNAPSHOT_LEVEL))
 }
 
 /// Replaces the streams with those of the snapshot, keeping the segments that are already in place.

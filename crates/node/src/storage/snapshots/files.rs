@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use machine::Index;
@@ -125,6 +126,18 @@ impl SnapshotStore {
         self.files(self.newest()?.index)
     }
 
+    /// Records the space that a compaction is waiting for, or zero.
+    pub fn set_starved_bytes(&self, bytes: u64) {
+        self.0.starved_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns whether a waiting compaction fits in `budget` only without the copy of the state. The disk would then stay full.
+    pub fn copy_blocks_compaction(&self, budget: u64) -> bool {
+        let wanted = self.0.starved_bytes.load(Ordering::Relaxed);
+        self.newest_files()
+            .is_some_and(|it| it.list.is_copy && wanted > budget && wanted - budget <= it.list.bytes())
+    }
+
     /// Creates a file snapshot, and returns its size. A node that `is_alone` copies the files, so that it can repair itself.
     pub(super) fn write_files(&self, header: &Header, sources: Sources, is_alone: bool) -> Result<u64, StorageProblem> {
         let previous = self.newest_files().filter(|previous| previous.list.is_copy == is_alone);
@@ -175,9 +188,10 @@ impl SnapshotStore {
         if needed > self.budget() {
             self.retain_newest(1)?;
         }
-        if needed > self.budget() {
+        let blocks_compaction = self.copy_blocks_compaction(self.budget());
+        if blocks_compaction || needed > self.budget() {
             let has_copy = self.newest_files().is_none_or(|newest| newest.list.is_copy) && self.newest().is_some();
-            if has_copy && total > self.budget().saturating_add(self.created_bytes()) {
+            if has_copy && !blocks_compaction && total > self.budget().saturating_add(self.created_bytes()) {
                 let reason = format!(
                     "the copy of the state needs {needed} bytes, but only {} are not reserved",
                     self.budget()
@@ -188,7 +202,7 @@ impl SnapshotStore {
                     source,
                 });
             }
-            // Links let the log and the previous copy be deleted, which makes space for the new one.
+            // Links let the log and the previous copy be deleted, which makes space for the new one or for a compaction.
             warn!("the disk has no space for a copy of the state: the snapshot shares the state's files until it has");
             let bytes = self.place(header, sources, false, verify)?;
             *self.0.newest.lock() = Some(Arc::new(header.clone()));

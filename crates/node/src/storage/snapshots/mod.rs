@@ -119,6 +119,8 @@ struct Shared {
     making: Mutex<()>,
     created_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
+    /// The space that a compaction is waiting for.
+    starved_bytes: AtomicU64,
     files: Mutex<FileSnapshots>,
 }
 
@@ -148,6 +150,7 @@ impl SnapshotStore {
             making: Mutex::default(),
             created_bytes: AtomicU64::new(made_bytes),
             reserve_bytes: AtomicU64::new(0),
+            starved_bytes: AtomicU64::new(0),
             files: Mutex::default(),
         }));
         store.load_files()?;

@@ -564,8 +564,13 @@ fn rows_and_their_absence_are_cached() {
     state.put(TableId(1), b"b", row(1, "y"));
     let written = state.freeze().unwrap().write().unwrap();
     drop(state.finish(written));
+    assert_eq!(
+        *watched.reads.lock(),
+        3,
+        "the checkpoint reads the size of the replaced row"
+    );
     assert_eq!(state.get(TableId(1), b"b").unwrap(), Some(row(1, "y")));
-    assert_eq!(*watched.reads.lock(), 2);
+    assert_eq!(*watched.reads.lock(), 3);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
+use lsm_tree::blob_tree::FragmentationMap;
 use lsm_tree::{BlobFile, InternalValue, ValueType};
 use machine::log::codec::Reader;
 use xxhash_rust::xxh3::xxh3_128;
@@ -26,6 +27,22 @@ pub(super) struct Blobs {
 }
 
 impl Blobs {
+    /// Describes a file whose references have yet to be counted.
+    pub fn new(file: &BlobFile, previous: Option<&Version>, all_stale: &FragmentationMap) -> std::io::Result<Blobs> {
+        let known = previous.and_then(|previous| previous.blobs.get(&file.id()));
+        let stat = known.map_or_else(|| fs::metadata(file.path()), |known| Ok(known.stat.clone()))?;
+        // The fields of an entry are private.
+        let mut stale = FragmentationMap::default();
+        stale.extend(all_stale.get(&file.id()).map(|entry| (file.id(), *entry)));
+        Ok(Blobs {
+            file: file.clone(),
+            stat,
+            stale_bytes: stale.stale_bytes(),
+            referenced_bytes: 0,
+            level: 0,
+        })
+    }
+
     pub fn stale_ratio(&self) -> f32 {
         self.stale_bytes as f32 / self.stale_bytes.saturating_add(self.referenced_bytes).max(1) as f32
     }

@@ -15,7 +15,7 @@ use super::relocation::Relocation;
 use super::{Shared, batch, hook};
 use crate::state::damage::of_io;
 use crate::state::files::DIRECTORIES;
-use crate::state::{Error, Size, View, write_budget};
+use crate::state::{Error, Reclaim, Size, View, write_budget};
 
 const TABLE_BYTES: u64 = 64 << 20;
 /// The size up to which all levels are merged at once, which blocks the other stages.
@@ -165,8 +165,13 @@ impl Compactor {
             _ if self.ticks >= QUIET_TICKS => Load::Quiet,
             _ => Load::Busy,
         };
-        if !policy::is_reclaim_due(&version, load) || policy::output_bytes(&version, Step::MergeAll) > self.budget(true)
-        {
+        let reclaim = match policy::is_reclaim_due(&version, load) {
+            false => Reclaim::NotDue,
+            true if policy::output_bytes(&version, Step::MergeAll) > self.budget(true) => Reclaim::Starved,
+            true => Reclaim::Running,
+        };
+        *shared.reclaim.lock() = reclaim;
+        if reclaim != Reclaim::Running {
             return Ok(false);
         }
         let (before, upper_bytes) = (version.stored_bytes(), policy::table_bytes(&version, 0..=BASE - 1));
@@ -195,6 +200,7 @@ impl Compactor {
         let has_newer_runs = policy::table_bytes(&version, level..=BASE - 1) > 0;
         let relocation = Relocation::plan(version, level, load, spare);
         if relocation.is_none() && !has_newer_runs {
+            *self.shared.reclaim.lock() = Reclaim::Starved;
             self.pause = QUIET_TICKS;
             return Ok(false);
         }

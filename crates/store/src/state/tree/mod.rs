@@ -33,7 +33,7 @@ pub(crate) use self::read::check_cancellation;
 pub(crate) use self::version::Version;
 use super::damage::{classified, guarded, of_io};
 use super::files::{Origin, UNSEPARATED};
-use super::{Backend, DiskOptions, Error, Footprint, Size, Usage, View, Walk, Write};
+use super::{Backend, DiskOptions, Error, Footprint, Reclaim, Size, Usage, View, Walk, Write};
 use crate::durable;
 use crate::limits::FJALL_SEPARATION_BYTES;
 
@@ -66,6 +66,7 @@ struct Shared {
     /// The first failure of a write or a compaction, and whether it is damage. Its effect on disk is unknown, so nothing may follow it.
     failure: Mutex<Option<(bool, String)>>,
     changed: Condvar,
+    reclaim: Mutex<Reclaim>,
 }
 
 impl TreeBackend {
@@ -104,6 +105,7 @@ impl TreeBackend {
             stages: Default::default(),
             failure: Mutex::default(),
             changed: Condvar::new(),
+            reclaim: Mutex::default(),
         });
         let mut backend = TreeBackend {
             shared,
@@ -303,6 +305,7 @@ impl Backend for TreeBackend {
         Ok(Some(Usage {
             live_bytes: version.live().map(|live| live.bytes),
             stored_bytes: version.stored_bytes(),
+            reclaim: *self.shared.reclaim.lock(),
             working_bytes: policy::working_bytes(&version),
         }))
     }

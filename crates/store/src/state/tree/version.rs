@@ -1,13 +1,13 @@
 //! One immutable set of a tree's files. They stay on disk for as long as it exists.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use environment::FileLock;
-use lsm_tree::blob_tree::FragmentationMap;
+
 use lsm_tree::file::{BLOBS_FOLDER, TABLES_FOLDER};
 use lsm_tree::{AbstractTree, AnyTree, DescriptorTable, Slice, TreeId};
 use machine::log::codec::Codec;
@@ -126,21 +126,7 @@ impl Version {
         let levels: Vec<Vec<Run>> = levels.collect::<lsm_tree::Result<_>>()?;
         let mut blobs = BTreeMap::new();
         for file in current.blob_files.iter() {
-            let known = previous.and_then(|previous| previous.blobs.get(&file.id()));
-            let stat = known.map_or_else(|| fs::metadata(file.path()), |known| Ok(known.stat.clone()))?;
-            // The fields of an entry are private.
-            let mut stale = FragmentationMap::default();
-            stale.extend(current.gc_stats().get(&file.id()).map(|entry| (file.id(), *entry)));
-            blobs.insert(
-                file.id(),
-                Blobs {
-                    file: file.clone(),
-                    stat,
-                    stale_bytes: stale.stale_bytes(),
-                    referenced_bytes: 0,
-                    level: 0,
-                },
-            );
+            blobs.insert(file.id(), Blobs::new(file, previous, current.gc_stats())?);
         }
         let config = tree.tree_config();
         let descriptors = config
