@@ -75,6 +75,17 @@ fn assert_matches(backend: &DiskBackend, model: &Model) {
     for key in (0..3000_u32).map(u32::to_be_bytes) {
         assert!(backend.get(TABLE, &key).unwrap().as_ref() == model.get(&key[..]));
     }
+    for (start, reverse) in (0..3000_u32).step_by(37).zip([false, true].into_iter().cycle()) {
+        let (range, mut found) = (
+            start.to_be_bytes().to_vec()..(start + start % 23).to_be_bytes().to_vec(),
+            Model::new(),
+        );
+        let visit = &mut |key: &[u8], row: &Row| found.insert(key.to_vec(), row.clone()).is_none();
+        backend
+            .scan(TABLE, &range.start, Some(&range.end), reverse, visit)
+            .unwrap();
+        assert!(found.iter().eq(model.range(range)));
+    }
     let live = model.iter().map(|(key, row)| Size::of(TABLE, key, row).bytes).sum();
     assert_eq!(
         until(backend, |usage| usage.live_bytes.is_some()).live_bytes,

@@ -161,7 +161,7 @@ fn configure(directory: &Path, options: DiskOptions, sequence: &SequenceNumberCo
     )
 }
 
-/// Returns the memory for filters and indexes. The rest is the block cache, which serves scans.
+/// Returns the memory for filters and indexes. The rest is the block cache, for large blocks and the other files.
 fn resident_bytes(options: DiskOptions) -> u64 {
     options.cache_bytes / 4 * 3
 }

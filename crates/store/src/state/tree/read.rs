@@ -106,7 +106,7 @@ impl Version {
             if let Bound::Excluded(end) = &bounds.1 {
                 files = &files[..files.partition_point(|file| file.table.metadata.key_range.min() < end)];
             }
-            (!files.is_empty()).then(|| files.iter().flat_map(|file| Box::new(file.table.range(bounds.clone()))))
+            (!files.is_empty()).then(|| files.iter().flat_map(|file| file.range(&self.descriptors, bounds)))
         });
         MvccStream::new(Merger::new(runs.collect()))
     }

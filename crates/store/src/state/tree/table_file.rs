@@ -3,14 +3,16 @@
 //! The library can pin them only for whole levels, as chosen when the tree is opened, so a growing state would exceed any budget.
 
 use std::fs::{self, File};
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
-use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock, KeyedBlockHandle};
+use lsm_tree::table::{Block, BlockHandle, BlockOffset, DataBlock, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice, Table};
 
 use super::version::Descriptors;
+use crate::state::stored::Bounds;
 
 /// The size of the largest block that is read without the block cache. Caching a small one costs more than reading it again.
 const UNCACHED_BYTES_MAX: u32 = 16 << 10;
@@ -49,6 +51,10 @@ impl<T> Directory<T> {
 
     /// Returns the value of the first range that can contain `key`, which has the key's newest entry.
     fn find(&self, key: &[u8]) -> Option<&T> {
+        self.values.get(self.position(key))
+    }
+
+    fn position(&self, key: &[u8]) -> usize {
         let (mut low, mut high) = (0, self.values.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -58,7 +64,7 @@ impl<T> Directory<T> {
                 high = middle;
             }
         }
-        self.values.get(low)
+        low
     }
 }
 
@@ -137,6 +143,62 @@ impl TableFile {
         Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
     }
 
+    /// Reads the data block at an offset and of a size from the index.
+    fn data_block(&self, descriptors: &Descriptors, (offset, size): (u32, u32)) -> Result<DataBlock> {
+        let (offset, id, cache) = (
+            BlockOffset(offset.into()),
+            descriptors.global_id(self.table.id()),
+            &self.table.cache,
+        );
+        let read = || {
+            Block::from_file(
+                &*self.open(descriptors)?,
+                BlockHandle::new(offset, size),
+                self.table.metadata.data_block_compression,
+            )
+        };
+        if size <= UNCACHED_BYTES_MAX {
+            return read().map(DataBlock::new);
+        }
+        let load = || read().inspect(|block| cache.insert_block(id, offset, block.clone()));
+        cache.get_block(id, offset).map_or_else(load, Ok).map(DataBlock::new)
+    }
+
+    /// Adds the sequence number that the manifest records for a file that fjall has ingested.
+    fn sequenced(&self, mut entry: InternalValue) -> InternalValue {
+        entry.key.seqno += self.table.global_seqno();
+        entry
+    }
+
+    /// Returns all entries within `bounds`.
+    pub fn range<'a>(
+        &'a self,
+        descriptors: &'a Descriptors,
+        bounds: &'a Bounds,
+    ) -> Box<dyn DoubleEndedIterator<Item = Result<InternalValue>> + 'a> {
+        let (Some(index), (Bound::Included(start), Bound::Excluded(end))) = (&self.index, bounds) else {
+            return Box::new(self.table.range(bounds.clone()));
+        };
+        let blocks = index
+            .values
+            .get(index.position(start)..index.values.len().min(index.position(end) + 1));
+        Box::new(blocks.unwrap_or_default().iter().flat_map(move |location| {
+            match self.data_block(descriptors, *location) {
+                Ok(block) => {
+                    let items = block
+                        .iter()
+                        .skip_while(|item| item.compare_key(start, block.as_slice()).is_lt());
+                    let entries = items.map(|item| self.sequenced(item.materialize(block.as_slice())));
+                    entries
+                        .take_while(|entry| bounds.contains(&entry.key.user_key))
+                        .map(Ok)
+                        .collect()
+                }
+                Err(error) => vec![Err(error)],
+            }
+        }))
+    }
+
     /// Returns the newest entry of `key`, whose Bloom filter hash is `hash`.
     pub fn get(&self, descriptors: &Descriptors, key: &[u8], hash: u64) -> Result<Option<InternalValue>> {
         let Some(filter) = &self.filter else {
@@ -148,20 +210,12 @@ impl TableFile {
             return Ok(None);
         }
         match self.index.as_ref().and_then(|index| index.find(key)) {
-            Some(&(offset, size)) if size <= UNCACHED_BYTES_MAX => {
-                let handle = BlockHandle::new(lsm_tree::table::BlockOffset(offset.into()), size);
-                let block = Block::from_file(
-                    &*self.open(descriptors)?,
-                    handle,
-                    self.table.metadata.data_block_compression,
-                )?;
-                Ok(DataBlock::new(block).point_read(key, SeqNo::MAX).map(|mut entry| {
-                    entry.key.seqno += self.table.global_seqno();
-                    entry
-                }))
-            }
+            Some(location) => Ok(self
+                .data_block(descriptors, *location)?
+                .point_read(key, SeqNo::MAX)
+                .map(|entry| self.sequenced(entry))),
             // Unlike a point read, a range does not load the filter again.
-            Some(_) | None => {
+            None => {
                 let next = self.table.range(Slice::from(key)..).next().transpose()?;
                 Ok(next.filter(|entry| *entry.key.user_key == *key))
             }

@@ -66,6 +66,10 @@ impl Tally {
 pub(super) struct Descriptors(TreeId, Arc<DescriptorTable>);
 
 impl Descriptors {
+    pub fn global_id(&self, id: u64) -> lsm_tree::GlobalTableId {
+        (self.0, id).into()
+    }
+
     pub fn close_blobs(&self, id: u64) {
         self.1.remove_for_blob_file(&(self.0, id).into());
     }
