@@ -71,13 +71,16 @@ class BlobCheckpoint(Checkpoint):
     expected = Checkpoint.expected + [f"{kind} {BLOBS}" for kind in ("create", "write", "sync", "unlink")]
 
     def populate(self):
-        self.model.put_blobs(self.victim, "old")
+        # A quiet node reclaims space from 8 MiB of garbage.
+        for part in range(3):
+            self.model.put_blobs(self.victim, f"old-{part}")
         self.checkpoint()
-        self.model.delete(self.victim, [key for key in self.model.rows if key.startswith("old")][3:])
 
     def act(self):
         self.victim.await_scrub()
         self.model.put_blobs(self.victim, "new")
+        for part in range(3):
+            self.model.delete(self.victim, [key for key in self.model.rows if key.startswith(f"old-{part}")][1:])
         super().act()
 
 
