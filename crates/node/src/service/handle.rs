@@ -209,13 +209,17 @@ impl Handle {
     pub(super) async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
-        self.disk_space.check(Purpose::of(&body, bytes))?;
+        let purpose = match body {
+            Body::RunTimers(_) if self.disk_space.allows_timers() => Purpose::MayUseReserve,
+            _ => Purpose::of(&body, bytes),
+        };
+        self.disk_space.check(purpose)?;
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }
         let is_client_request = body.is_client_request();
         if is_client_request {
-            self.require_serving(|| Purpose::of(&body, bytes))?;
+            self.require_serving(|| purpose)?;
         }
         if let Body::RegisterNode(newcomer) | Body::JoinNode(JoinNode { node: newcomer, .. }) = body.bare()
             && (self.applied_state.catalog().cluster.nodes.values()).all(|node| node.nonce != newcomer.nonce)

@@ -167,6 +167,12 @@ impl DiskSpace {
         }
     }
 
+    /// Returns whether a full leader may still run timers. Expiries and the removal of abandoned uploads free space, but other timers
+    /// can use any amount, so they stop after a quarter of the reserve. Followers accept ordinary entries beyond that point.
+    pub fn allows_timers(&self) -> bool {
+        self.is_low() && self.free() >= self.reserved() - self.0.reserve / 4
+    }
+
     fn check_quorum(&self, purpose: Purpose) -> Result<(), SubmitError> {
         match (&*self.0.quorum.lock(), purpose) {
             (Some((Space::Exhausted, names)), _) => Err(SubmitError::DiskFull(format!(
@@ -329,6 +335,15 @@ mod tests {
             [purpose("documents", "replace"), purpose("ledger", "delete")],
             [Purpose::Normal; 2]
         );
+    }
+
+    #[test]
+    fn timers_use_quarter_of_reserve() {
+        let disk_space = DiskSpace::new(1000);
+        for (free, is_allowed) in [(999, true), (750, true), (749, false)] {
+            disk_space.record(free);
+            assert_eq!(disk_space.allows_timers(), is_allowed, "{free}");
+        }
     }
 
     #[test]

@@ -53,7 +53,7 @@ machine::record!(FileRequest { list, file, from });
 #[derive(Default)]
 pub(super) struct FileSnapshots {
     listed: BTreeMap<Index, Arc<FileSnapshot>>,
-    /// Those that have been read recently, with the number of rounds since then.
+    /// The snapshots that have been read recently, with the number of rounds since then.
     downloads: BTreeMap<u64, (Download, u32)>,
     /// Every snapshot whose directory may exist.
     all: Vec<Weak<FileSnapshot>>,
