@@ -209,11 +209,7 @@ impl Handle {
     pub(super) async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
-        let purpose = match body {
-            Body::RunTimers(_) if self.disk_space.allows_timers() => Purpose::MayUseReserve,
-            _ => Purpose::of(&body, bytes),
-        };
-        self.disk_space.check(purpose)?;
+        let purpose = self.disk_space.admit(&body, bytes)?;
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }

@@ -167,9 +167,18 @@ impl DiskSpace {
         }
     }
 
+    /// Like [`DiskSpace::check`], for a control entry of `bytes` bytes. Returns the entry's purpose.
+    pub fn admit(&self, body: &Body, bytes: usize) -> Result<Purpose, SubmitError> {
+        let purpose = match body {
+            Body::RunTimers(_) if self.allows_timers() => Purpose::MayUseReserve,
+            _ => Purpose::of(body, bytes),
+        };
+        self.check(purpose).map(|()| purpose)
+    }
+
     /// Returns whether a full leader may still run timers. Expiries and the removal of abandoned uploads free space, but other timers
     /// can use any amount, so they stop after a quarter of the reserve. Followers accept ordinary entries beyond that point.
-    pub fn allows_timers(&self) -> bool {
+    fn allows_timers(&self) -> bool {
         self.is_low() && self.free() >= self.reserved() - self.0.reserve / 4
     }
 
