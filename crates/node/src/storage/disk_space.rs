@@ -32,8 +32,7 @@ impl Purpose {
         if let Body::Requests(requests) | Body::RequestsBy(RequestsBy(requests)) = body {
             return Purpose::of_requests(requests);
         }
-        // A client needs a session to delete documents.
-        if bytes <= RESERVE_ENTRY_BYTES_MAX && (body.may_use_reserve() || matches!(body.bare(), Body::OpenSession)) {
+        if bytes <= RESERVE_ENTRY_BYTES_MAX && body.may_use_reserve() {
             Purpose::MayUseReserve
         } else {
             Purpose::Normal
@@ -169,16 +168,17 @@ impl DiskSpace {
 
     /// Like [`DiskSpace::check`], for a control entry of `bytes` bytes. Returns the entry's purpose.
     pub fn admit(&self, body: &Body, bytes: usize) -> Result<Purpose, SubmitError> {
-        let purpose = match body {
-            Body::RunTimers(_) if self.allows_timers() => Purpose::MayUseReserve,
+        let purpose = match body.bare() {
+            // Expiries free space, and a client needs a session to delete documents.
+            Body::RunTimers(_) | Body::OpenSession if self.is_in_first_quarter() => Purpose::MayUseReserve,
             _ => Purpose::of(body, bytes),
         };
         self.check(purpose).map(|()| purpose)
     }
 
-    /// Returns whether a full leader may still run timers. Expiries and the removal of abandoned uploads free space, but other timers
-    /// can use any amount, so they stop after a quarter of the reserve. Followers accept ordinary entries beyond that point.
-    fn allows_timers(&self) -> bool {
+    /// Returns whether the node uses its reserve, but at most a quarter of it. Entries that can repeat without freeing space stop
+    /// there, so that they cannot block a purge. Followers accept ordinary entries beyond that point.
+    fn is_in_first_quarter(&self) -> bool {
         self.is_low() && self.free() >= self.reserved() - self.0.reserve / 4
     }
 
@@ -347,11 +347,18 @@ mod tests {
     }
 
     #[test]
-    fn timers_use_quarter_of_reserve() {
+    fn timers_and_sessions_use_quarter_of_reserve() {
         let disk_space = DiskSpace::new(1000);
         for (free, is_allowed) in [(999, true), (750, true), (749, false)] {
             disk_space.record(free);
-            assert_eq!(disk_space.allows_timers(), is_allowed, "{free}");
+            for body in [
+                Body::OpenSession,
+                Body::RunTimers(machine::RunTimers {
+                    due: Default::default(),
+                }),
+            ] {
+                assert_eq!(disk_space.admit(&body, 0).is_ok(), is_allowed, "{free}");
+            }
         }
     }
 
@@ -371,12 +378,7 @@ mod tests {
             assert_eq!(in_log(step(ends, RESERVE_ENTRY_BYTES_MAX)), Purpose::Normal, "{ends:?}");
         }
         assert_eq!(in_log(step(Step::Switch, 0)), Purpose::Normal);
-        assert_eq!(in_log(Body::MarkDigest), Purpose::Normal);
-        assert_eq!(
-            in_log(Body::OpenSession),
-            Purpose::MayUseReserve,
-            "deletions need a session"
-        );
+        assert_eq!(in_log(Body::OpenSession), Purpose::Normal);
         assert_eq!(
             Purpose::in_log(&[0xff]),
             Purpose::Normal,

@@ -21,7 +21,7 @@ pub trait Backend: Send + Sync {
     /// See [`Error`].
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error>;
 
-    /// Returns the footprint of the row under `key`, which is zero if there is none.
+    /// Returns the footprint of the row under `key`, or zero if the row does not exist.
     ///
     /// # Errors
     /// See [`Error`].

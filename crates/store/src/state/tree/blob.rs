@@ -1,4 +1,4 @@
-//! Blob files, which hold large values. The library resolves a pointer only in a version of its own history, so this module reads
+//! Blob files, which hold large values. The library resolves a pointer only in the versions that it retains, so this module reads
 //! the format of its `vlog` module.
 
 use std::fs;
