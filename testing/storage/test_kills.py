@@ -1,10 +1,11 @@
 """Kills a node at every file operation of a checkpoint, a snapshot, an installation and the conversion to level 4."""
 
+import re
 import unittest
 
 from harness.cluster import ROOT
 from node import Node, Workspace
-from scenario import Scenario
+from scenario import STRIDE, Scenario
 
 # Release 0.3.0, which `cargo xtask releases` provides.
 LEVEL_3_BINARY = ROOT / "target/releases/aa32723/seachange"
@@ -169,6 +170,32 @@ class BlobInstallation(Installation):
         self.model.put_blobs(leader, "large")
         leader.verify()
 
+    def resume(self):
+        super().resume()
+        self.reused_bytes += map(int, re.findall(r"reused_bytes=(\d+)", self.victim.log.read_text()))
+
+    def run(self):
+        self.reused_bytes = []
+        super().run()
+        assert any(1 << 20 <= count < 4 << 20 for count in self.reused_bytes) or STRIDE > 1, self.reused_bytes
+
+
+class Creation(Scenario):
+    """The first start of a node."""
+
+    watched = ["state/creating", "state/lock", "state/0.jnl", "state/version", "state/keyspaces/0"]
+    expected = ["create state/version", "unlink state/creating"]
+
+    def prepare(self):
+        self.armed_by.touch()
+
+    def act(self):
+        self.victim.await_scrub()
+
+    def check_rows(self):
+        self.model.churn(self.victim)
+        super().check_rows()
+
 
 class Conversion(Scenario):
     watched = ["state", "identity", "notes"]
@@ -230,3 +257,6 @@ class Kills(unittest.TestCase):
 
     def test_conversion_survives_kills(self):
         self.check(Conversion)
+
+    def test_creation_survives_kills(self):
+        self.check(Creation)

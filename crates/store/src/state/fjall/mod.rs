@@ -2,6 +2,7 @@
 //! compaction only moves pointers to them.
 
 mod compaction;
+mod creation;
 mod errors;
 mod files;
 mod filters;
@@ -75,6 +76,10 @@ impl FjallBackend {
     /// # Errors
     /// See [`Error`].
     pub fn open(directory: &Path, options: DiskOptions) -> Result<FjallBackend, Error> {
+        creation::open_or_create(directory, || FjallBackend::open_once(directory, options))
+    }
+
+    fn open_once(directory: &Path, options: DiskOptions) -> Result<FjallBackend, Error> {
         let urgency = Arc::new(Urgency::default());
         let (database, rows) = catch_panics(directory, || {
             let database = recover_database(directory, options, &urgency)?;
