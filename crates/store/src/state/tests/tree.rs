@@ -176,6 +176,25 @@ fn deleting_rows_frees_space_beside_view() {
 }
 
 #[test]
+fn old_files_are_rewritten() {
+    let directory = tempfile::tempdir().unwrap();
+    let backend = tree(directory.path());
+    fill(&*backend, 0..100, Some(vec![1; 300]));
+    fill(&*backend, 1..100, None);
+    drop(backend);
+    for entry in std::fs::read_dir(directory.path().join("tree/tables")).unwrap() {
+        std::fs::File::open(entry.unwrap().path())
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
+    }
+    let backend = open(directory.path(), 1 << 20);
+    let is_old = |(_, origin): &(_, Origin)| matches!(origin, Origin::Link(path) if path.metadata().and_then(|it| it.modified()).is_ok_and(|time| time == std::time::UNIX_EPOCH));
+    until(&backend, |_| !backend.view().files().unwrap().iter().any(is_old));
+    assert_eq!(contents(&*backend.view()).len(), 1);
+}
+
+#[test]
 fn replacing_large_row_skips_its_value() {
     let directory = tempfile::tempdir().unwrap();
     let (backend, key) = (tree(directory.path()), 7_u32.to_be_bytes());

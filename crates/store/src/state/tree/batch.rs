@@ -96,7 +96,7 @@ pub(super) fn write(shared: &Shared, batch: &[Write], growth: Size, completes_ta
             // The library syncs a blob file, but not its name.
             RealDisk.sync_dir(&shared.directory.join(BLOBS_FOLDER))?;
         }
-        shared.control.check_failure()?;
+        shared.control.begin_commit()?;
         shared
             .tree
             .register_tables(&tables, blobs.as_deref(), None, &[], SeqNo::MAX)

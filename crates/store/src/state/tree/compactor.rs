@@ -42,16 +42,7 @@ struct Compactor {
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has another backend")]
 pub(super) fn spawn(shared: Arc<Shared>, stage: usize) -> io::Result<JoinHandle<()>> {
-    let mut compactor = Compactor {
-        shared,
-        stage,
-        writes: 0,
-        ticks: 0,
-        rounds: 0,
-        stored_bytes: 0,
-        backoff: 0,
-        pause: 0,
-    };
+    let mut compactor = Compactor::new(shared, stage);
     std::thread::Builder::new()
         .name(format!("compaction {stage}"))
         .spawn(move || {
@@ -62,6 +53,19 @@ pub(super) fn spawn(shared: Arc<Shared>, stage: usize) -> io::Result<JoinHandle<
 }
 
 impl Compactor {
+    fn new(shared: Arc<Shared>, stage: usize) -> Compactor {
+        Compactor {
+            shared,
+            stage,
+            writes: 0,
+            ticks: 0,
+            rounds: 0,
+            stored_bytes: 0,
+            backoff: 0,
+            pause: 0,
+        }
+    }
+
     fn run(&mut self) -> Result<(), Error> {
         let shared = self.shared.clone();
         while !shared.control.is_closing() {
@@ -127,7 +131,11 @@ impl Compactor {
             // Readers have pinned their files, so the output needs only the newest entry of each key.
             let result = match step {
                 Step::Merge(from, to) => tree.compact(Arc::new(PullDown(from as u8, to as u8)), SeqNo::MAX),
-                Step::Move(from) => tree.compact(Arc::new(MoveDown(from as u8, from as u8 + 1)), SeqNo::MAX),
+                Step::Move(from) => {
+                    // A move has no filter to do this.
+                    control.begin_commit()?;
+                    tree.compact(Arc::new(MoveDown(from as u8, from as u8 + 1)), SeqNo::MAX)
+                }
                 Step::MergeAll => tree.major_compact(TABLE_BYTES, SeqNo::MAX),
             };
             result.map(|()| true).or_else(|error| {
@@ -282,5 +290,86 @@ impl Compactor {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{Row, TableId};
+
+    use super::*;
+    use crate::state::tree::TreeBackend;
+    use crate::state::{Backend, DiskBackend, DiskOptions};
+
+    /// Returns a tree with overlapping runs in every stage, and its last stage's compactor. No thread is running.
+    fn layered(directory: &std::path::Path) -> (TreeBackend, Compactor) {
+        DiskBackend::open(directory, DiskOptions::default())
+            .unwrap()
+            .convert()
+            .unwrap();
+        let mut tree = TreeBackend::open(&directory.join("tree"), DiskOptions::default()).unwrap();
+        tree.prepare_to_close();
+        tree.compactors.drain(..).for_each(|thread| thread.join().unwrap());
+        tree.shared.control.is_closing.store(false, Ordering::Relaxed);
+        let mut compactor = Compactor::new(tree.shared.clone(), STAGES - 1);
+        compactor.count_rows().unwrap();
+        for level in (0..=BASE).rev() {
+            let write = |key: usize| {
+                (
+                    TableId(16),
+                    key.to_be_bytes().to_vec().into(),
+                    (level > 0).then(|| row(level)),
+                )
+            };
+            tree.write((0..(level + 1) * 200).map(write).collect()).unwrap();
+            assert!(level == 0 || compactor.execute(Step::Merge(0, level)).unwrap());
+        }
+        (tree, compactor)
+    }
+
+    fn row(level: usize) -> Row {
+        Row {
+            shape: machine::Shape(1),
+            document: vec![level as u8; 500].into(),
+        }
+    }
+
+    fn assert_newest_rows(tree: &TreeBackend) {
+        for key in 0..(BASE + 1) * 200 {
+            assert_eq!(
+                tree.get(TableId(16), &key.to_be_bytes()).unwrap(),
+                (key >= 200).then(|| row(key / 200))
+            );
+        }
+    }
+
+    #[test]
+    fn staged_merge_keeps_newest_rows() {
+        let directory = tempfile::tempdir().unwrap();
+        let (tree, mut compactor) = layered(directory.path());
+        assert!(compactor.merge_by_stages(Load::Quiet).unwrap());
+        assert_eq!(policy::table_bytes(&tree.shared.version(), 0..=BASE - 1), 0);
+        assert_newest_rows(&tree);
+    }
+
+    #[test]
+    fn cancelled_merge_leaves_no_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let (tree, mut compactor) = layered(directory.path());
+        let (control, files) = (&tree.shared.control, || {
+            fs::read_dir(directory.path().join("tree/tables")).unwrap().count()
+        });
+        let before = files();
+        control.is_closing.store(true, Ordering::Relaxed);
+        assert!(hook::is_cancellation(
+            &tree.shared.tree.major_compact(TABLE_BYTES, SeqNo::MAX).unwrap_err()
+        ));
+        assert!(files() > before);
+        control.is_closing.store(false, Ordering::Relaxed);
+        control.has_orphans.store(true, Ordering::Relaxed);
+        compactor.remove_orphans().unwrap();
+        assert_eq!(files(), before);
+        assert!(compactor.execute(Step::MergeAll).unwrap());
+        assert_newest_rows(&tree);
     }
 }

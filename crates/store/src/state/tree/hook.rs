@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::thread::ThreadId;
 
 use environment::Disk;
 use environment::real::RealDisk;
@@ -26,6 +27,8 @@ pub(super) struct Control {
     /// Whether compactions run at full speed, even if the processors are contended.
     pub is_behind: AtomicBool,
     pub has_failed: AtomicBool,
+    committer: Mutex<Option<ThreadId>>,
+    committed: Condvar,
     /// The plan for the next merge into the base.
     relocation: Mutex<Option<Relocation>>,
     /// Whether a cancelled compaction has left files behind.
@@ -53,13 +56,29 @@ impl Control {
         )
     }
 
-    /// Fails if another operation has failed. A further commit could overwrite the manifest that it has left on disk.
-    pub fn check_failure(&self) -> io::Result<()> {
+    /// Waits until no other thread commits. Fails if an operation has failed, because a further commit could overwrite the manifest
+    /// that it has left on disk. The library releases its own lock before the failure can be recorded.
+    pub fn begin_commit(&self) -> io::Result<()> {
+        let me = std::thread::current().id();
+        let committer = self.committer.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self
+            .committed
+            .wait_while(committer, |committer| committer.is_some_and(|other| other != me));
+        *waited.unwrap_or_else(PoisonError::into_inner) = Some(me);
         if self.has_failed.load(Ordering::Relaxed) {
-            Err(io::Error::other("an earlier write has failed"))
-        } else {
-            Ok(())
+            return Err(io::Error::other("an earlier write has failed"));
         }
+        Ok(())
+    }
+
+    /// Ends this thread's commit, if it has begun one.
+    pub fn end_commit(&self) {
+        let me = std::thread::current().id();
+        self.committer
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take_if(|committer| *committer == me);
+        self.committed.notify_all();
     }
 
     /// Returns the free disk space. If the query fails, writes report a full disk themselves.
@@ -138,13 +157,36 @@ impl CompactionFilter for Compaction {
 
     /// Syncs the names of the new blob files, which the library does not do before it commits.
     fn finish(self: Box<Self>) {
-        if let Err(error) = RealDisk
-            .sync_dir(&self.control.directory.join(BLOBS_FOLDER))
-            .and_then(|()| self.control.check_failure())
-            && error.kind() != ErrorKind::NotFound
-        {
+        let synced = match RealDisk.sync_dir(&self.control.directory.join(BLOBS_FOLDER)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            synced => synced,
+        };
+        if let Err(error) = synced.and_then(|()| self.control.begin_commit()) {
             // Only unwinding prevents the commit. The library holds no exclusive lock here, except in a major compaction.
             std::panic::resume_unwind(Box::new(error));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_commit_follows_failed_commit() {
+        for _ in 0..100 {
+            let (control, started) = (Control::default(), std::sync::Barrier::new(2));
+            control.begin_commit().unwrap();
+            std::thread::scope(|scope| {
+                let next = scope.spawn(|| {
+                    started.wait();
+                    control.begin_commit()
+                });
+                started.wait();
+                control.has_failed.store(true, Ordering::Relaxed);
+                control.end_commit();
+                assert!(next.join().unwrap().is_err());
+            });
         }
     }
 }

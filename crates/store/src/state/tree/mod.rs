@@ -187,6 +187,7 @@ impl Shared {
         self.check()?;
         let changed = guarded(&self.directory, || {
             let result = operation()?;
+            self.control.end_commit();
             let mut retired = self.retired.lock();
             let version = Arc::new(Version::pin(
                 &self.tree,
@@ -200,7 +201,10 @@ impl Shared {
             Ok(result)
         });
         self.changed.notify_all();
-        changed.inspect_err(|error| self.fail(error))
+        changed.inspect_err(|error| {
+            self.fail(error);
+            self.control.end_commit();
+        })
     }
 
     fn fail(&self, error: &Error) {
