@@ -1,9 +1,9 @@
 """Uploads file snapshots to a continuous backup in a directory."""
 
 import io
-import struct
 import unittest
 
+from clock import Clock
 from model import Model
 from node import Node, Workspace
 
@@ -41,18 +41,11 @@ class Backup(unittest.TestCase):
         self.node, self.model = Node(self.workspace, "a"), Model()
         self.bucket = self.workspace.directory / "backup"
         self.bucket.mkdir()
-        self.clock, self.offset_minutes = self.workspace.directory / "clock", 0
-        self.clock.write_bytes(struct.pack("q", 0))
-        self.variables = {"LD_PRELOAD": self.workspace.compile("clock_offset.c"), "CLOCK_OFFSET_FILE": str(self.clock)}
+        self.clock = Clock(self.workspace)
 
     def start(self, *flags):
-        self.node.start(f"--backup-url={self.bucket.as_uri()}", *flags, variables=self.variables)
+        self.node.start(f"--backup-url={self.bucket.as_uri()}", *flags, variables=self.clock.variables)
         self.node.await_scrub()
-
-    def advance_clock(self, minutes):
-        self.offset_minutes += minutes
-        with self.clock.open("r+b") as file:
-            file.write(struct.pack("q", self.offset_minutes * 60))
 
     def write(self):
         """Changes a few rows, which also advances log time, and waits until the backup has the entry."""
@@ -73,7 +66,7 @@ class Backup(unittest.TestCase):
 
     def next_snapshot(self):
         count = len(self.manifests())
-        self.advance_clock(61)
+        self.clock.advance(61)
         self.write()
         return self.await_snapshot(count + 1)
 
@@ -107,7 +100,7 @@ class Backup(unittest.TestCase):
         self.start("--backup-retain-hours=1")
         for minutes in (120, 11):
             self.write()
-            self.advance_clock(minutes)
+            self.clock.advance(minutes)
         self.node.until("retention", lambda: not self.stored() & (first - third))
         self.write()
         self.node.verify()
@@ -120,3 +113,4 @@ class Backup(unittest.TestCase):
         for path in third:
             path.unlink()
         self.check_restore("from-older")
+        self.workspace.run("replay", f"--from={self.bucket.as_uri()}", f"--keep={self.workspace.directory}/copy")

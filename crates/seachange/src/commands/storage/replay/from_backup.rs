@@ -11,6 +11,7 @@ use store::snapshot::{Reader, SNAPSHOT_FILE};
 
 use super::copying::{Copied, CopyDirectory};
 use super::{Arguments, explain};
+use crate::cli::output;
 use crate::commands::backup::source;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -42,9 +43,24 @@ pub async fn copy(arguments: &Arguments, from: &Path, environment: &Environment)
             .or(end);
         let target = first.map_or(Target::Latest, |index| Target::Index(Index(index)));
         let plan = Plan::find(&bucket, &epochs, arguments.bucket.epoch.as_deref(), target).await;
-        let plan = plan.map_err(source::explain)?.continued_to(end.map(Index));
-        let bytes = copy_for_replay(&bucket, &plan, directory.directory()).await;
-        (plan.snapshot.index, bytes.map_err(source::explain)?, plan.last)
+        let mut plan = plan.map_err(source::explain)?;
+        loop {
+            let continued = plan.clone().continued_to(end.map(Index));
+            let error = match copy_for_replay(&bucket, &continued, directory.directory()).await {
+                Ok(bytes) => break (plan.snapshot.index, bytes, continued.last),
+                Err(error) => error,
+            };
+            let Some(earlier) = plan.fallback(&epochs, &error) else {
+                return Err(source::explain(error).into());
+            };
+            output::progress(format!("warning: {error}; trying an earlier snapshot"));
+            // This deletes the incomplete copy.
+            drop(directory);
+            (plan, directory) = (
+                earlier,
+                CopyDirectory::new(&environment.disk, arguments.keep.as_deref())?,
+            );
+        }
     };
     directory.finish();
     Ok(Copied {
