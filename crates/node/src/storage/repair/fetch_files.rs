@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use environment::Disk;
+use environment::channel::oneshot;
 use machine::log::codec::Codec;
 use store::snapshot::{FileList, Header, Reader};
 use store::state::files::{Origin, StateFile};
@@ -20,6 +21,16 @@ use crate::storage::snapshots::FileRequest;
 
 /// The subdirectory of the incoming directory that survives a failed attempt.
 pub(super) const PARTS: &str = "parts";
+
+/// A downloaded file, which another thread syncs and verifies while the next one is downloaded.
+struct Received<'f> {
+    request: FileRequest,
+    file: &'f StateFile,
+    path: PathBuf,
+    /// The number of bytes from an earlier attempt.
+    present: u64,
+    checked: oneshot::Receiver<io::Result<()>>,
+}
 
 impl Source {
     /// Creates the snapshot of the incoming bundle from `list`.
@@ -36,7 +47,7 @@ impl Source {
         for entry in disk.list(&parts)?.iter().filter(|entry| !wanted.contains(&entry.path)) {
             disk.remove_file(&entry.path)?;
         }
-        let (own, mut sources, mut reused_bytes) = (own_files(&*disk, data), Vec::new(), 0);
+        let (own, mut reused_bytes, mut previous) = (own_files(&*disk, data), 0, None);
         for (number, file) in (0..).zip(&list.files) {
             let path = part(file);
             if let Some(own) = own.get(&file.contents()) {
@@ -45,19 +56,22 @@ impl Source {
                     .and_then(|()| store::state::files::link(own, &path))
                     .ok();
             }
-            reused_bytes += self
-                .state_file(
+            let next = self
+                .download(
                     FileRequest {
                         list: list.id,
                         file: number,
                         from: 0,
                     },
                     file,
-                    &path,
+                    path,
                 )
-                .await?;
-            sources.push((file.clone(), Origin::Link(path)));
+                .await;
+            reused_bytes += self.complete(previous.take()).await?;
+            previous = Some(next?);
         }
+        reused_bytes += self.complete(previous).await?;
+        let sources = Vec::from_iter(list.files.iter().map(|file| (file.clone(), Origin::Link(part(file)))));
         info!(bytes = list.bytes(), reused_bytes, "received the files of a snapshot");
         FileList::create(
             &*disk,
@@ -69,36 +83,57 @@ impl Source {
         Ok(())
     }
 
-    /// Completes and verifies one file. Returns the number of bytes that were already present.
-    async fn state_file(&mut self, request: FileRequest, file: &StateFile, path: &Path) -> Result<u64, RepairError> {
-        let (disk, failed) = (self.environment.disk.clone(), |error| StorageError::file(path, error));
-        loop {
-            let opened = disk.open(path).or_else(|_| disk.create_new(path)).map_err(failed)?;
-            let present = opened.len().map_err(failed)?;
-            let body = |from| FileRequest { from, ..request }.to_bytes();
-            self.pipelined(Kind::SnapshotFileRead, body, present..file.bytes, (&*opened, path))
-                .await?;
-            if present >= file.bytes {
-                // An empty read keeps the other node from releasing the snapshot and the log after it.
-                self.call(
-                    Kind::SnapshotFileRead,
-                    body(file.bytes),
-                    crate::limits::SNAPSHOT_CHUNK_TIMEOUT,
-                )
-                .await?;
-            }
-            let checked: io::Result<()> = opened.sync_data().and_then(|()| file.verify(path));
+    /// Downloads the missing part of a file, and starts its check.
+    async fn download<'f>(
+        &mut self,
+        request: FileRequest,
+        file: &'f StateFile,
+        path: PathBuf,
+    ) -> Result<Received<'f>, RepairError> {
+        let (disk, failed) = (self.environment.disk.clone(), |error| StorageError::file(&path, error));
+        let opened = disk.open(&path).or_else(|_| disk.create_new(&path)).map_err(failed)?;
+        let present = opened.len().map_err(failed)?;
+        let body = |from| FileRequest { from, ..request }.to_bytes();
+        self.pipelined(Kind::SnapshotFileRead, body, present..file.bytes, (&*opened, &path))
+            .await?;
+        if present >= file.bytes {
+            // An empty read keeps the other node from releasing the snapshot and the log after it.
+            self.call(
+                Kind::SnapshotFileRead,
+                body(file.bytes),
+                crate::limits::SNAPSHOT_CHUNK_TIMEOUT,
+            )
+            .await?;
+        }
+        let ((done, checked), expected, part) = (oneshot::channel(), file.clone(), path.clone());
+        self.environment.spawn_worker("snapshot check", async move {
+            let result = opened.sync_data().and_then(|()| expected.verify(&part));
             // After a failed sync, the file could be read but is not durable.
-            match checked.inspect_err(|_| drop(disk.remove_file(path))) {
-                Ok(()) => return Ok(present),
-                Err(error) if error.kind() != ErrorKind::InvalidData || disk.exists(path)? => {
-                    return Err(failed(error).into());
+            done.send(result.inspect_err(|_| drop(disk.remove_file(&part)))).ok();
+        });
+        Ok(Received {
+            request,
+            file,
+            path,
+            present,
+            checked,
+        })
+    }
+
+    /// Waits for the check of a file, if there is one. Returns the number of bytes that did not have to be downloaded.
+    async fn complete(&mut self, mut received: Option<Received<'_>>) -> Result<u64, RepairError> {
+        while let Some(it) = received {
+            received = match it.checked.await.map_err(|_| StorageError::Stopping)? {
+                Ok(()) => return Ok(it.present),
+                Err(error) if error.kind() != ErrorKind::InvalidData || self.environment.disk.exists(&it.path)? => {
+                    return Err(StorageError::file(&it.path, error).into());
                 }
                 // A crash has damaged the earlier part.
-                Err(_) if present > 0 => {}
-                Err(_) => return Err(self.report_damage(&file.name).await),
-            }
+                Err(_) if it.present > 0 => Some(self.download(it.request, it.file, it.path).await?),
+                Err(_) => return Err(self.report_damage(&it.file.name).await),
+            };
         }
+        Ok(0)
     }
 }
 
