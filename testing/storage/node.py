@@ -87,9 +87,11 @@ class Node:
                 self.process.kill()
 
     def request(self, method: str, path: str, body: object = None) -> bytes:
+        return self.send(method, path, None if body is None else json.dumps(body).encode(), "application/json")
+
+    def send(self, method: str, path: str, body: bytes | None, media_type: str) -> bytes:
         with closing(HTTPConnection(self.http, timeout=TIMEOUT_SECONDS)) as connection:
-            encoded = None if body is None else json.dumps(body).encode()
-            connection.request(method, path, encoded, {"Content-Type": "application/json"})
+            connection.request(method, path, body, {"Content-Type": media_type})
             response = connection.getresponse()
             if response.status >= 300:
                 raise Rejected(path, response.status, response.read())

@@ -105,7 +105,7 @@ class Scenario(ABC):
             self.victim.kill()
             assert self.victim.process and self.victim.process.returncode == -signal.SIGKILL
             self.victim.start()
-            self._check_rows()
+            self.check_rows()
             self.resume()
             self.victim.verify()
         finally:
@@ -113,7 +113,7 @@ class Scenario(ABC):
         shutil.rmtree(self.workspace.data)
         return self._operations()
 
-    def _check_rows(self) -> None:
+    def check_rows(self) -> None:
         """Reads the victim's own rows, once it has applied everything that is committed."""
         index = self.victim.call("GET", f"{COLLECTION}/documents?limit=1")["index"]
         self.victim.until("the log to be applied", lambda: self.victim.status()["applied"] >= index)

@@ -1,10 +1,13 @@
 """Fills a small tmpfs, which exists only in the node's private mount namespace."""
 
+import json
 import sys
 import unittest
 
+from clock import Clock
 from harness import BINARY
-from model import Model
+from harness.cluster import ROOT
+from model import COLLECTION, Model
 from node import Node, Rejected, Workspace
 
 MOUNT = 'mount -t tmpfs -o size=128m,mode=700 tmpfs "$0" && exec "$@"'
@@ -15,9 +18,11 @@ DELETIONS_MAX = 500
 
 class FullDisk(unittest.TestCase):
     def setUp(self):
-        self.node = Node(self.enterContext(Workspace()), "a", "--disk-reserve-bytes=32MiB")
+        self.workspace = self.enterContext(Workspace())
+        self.node, self.clock = Node(self.workspace, "a", "--disk-reserve-bytes=32MiB"), Clock(self.workspace)
         self.node.data.mkdir()
-        self.node.start(command=["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, self.node.data, BINARY])
+        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, self.node.data, BINARY]
+        self.node.start(command=command, variables=self.clock.variables)
         self.node.until("level 4", lambda: self.node.status()["level"] >= 4)
         self.model, self.batches = Model(), 0
 
@@ -63,3 +68,60 @@ class FullDisk(unittest.TestCase):
 
     def test_deleting_large_documents_resumes_writes(self):
         self.check(4096)
+
+    def overfill(self):
+        """Fills the disk beyond the point at which ordinary timers stop."""
+        self.fill(4096)
+        with open(f"/proc/{self.node.process.pid}/root{self.node.data}/ballast", "wb") as ballast:
+            ballast.write(bytes(12 << 20))
+        metric = self.node.metric
+        self.node.until("the shortage", lambda: metric("disk_reserved_bytes") - metric("disk_free_bytes") > 8 << 20)
+
+    def await_writes(self):
+        self.node.until("writes to resume", lambda: self.insert(4096), interval=0.5)
+        self.node.verify()
+
+    def test_dropping_collection_resumes_writes(self):
+        self.overfill()
+        with self.assertRaises(Rejected) as rejected:
+            self.node.call("PUT", "/v1/collections/new", {})
+        self.assertEqual(rejected.exception.code, "disk_full")
+        self.node.call("DELETE", f"{COLLECTION}?for_good=true")
+        self.model = Model()
+        self.await_writes()
+        self.model.check(self.node)
+
+    def test_expiry_resumes_writes(self):
+        self.node.call("PUT", COLLECTION, {"expire_after_ms": 3_600_000})
+        self.overfill()
+        self.clock.advance(61)
+        self.await_writes()
+
+    def test_application_deletions_resume_writes(self):
+        self.workspace.run("app", "install", str(ROOT / "apps/resources-1"), f"--at={self.node.http}")
+        commands, ids = "/v1/apps/resources/commands", [str(number) for number in range(250)]
+        for key in ids:
+            self.node.call("POST", f"{commands}/import", [{"id": key, "kind": self.model.value(64 << 10)}])
+        self.overfill()
+        with self.assertRaises(Rejected) as rejected:
+            self.node.call("POST", f"{commands}/set", {"id": "0", "name": "a", "value": "b"})
+        self.assertEqual(rejected.exception.code, "disk_full")
+        self.node.call("POST", f"{commands}/remove", {"id": ids.pop()})
+        batch = "".join(json.dumps({"command": "remove", "payload": {"id": key}}) + "\n" for key in ids)
+        results = self.node.send("POST", commands, batch.encode(), "application/x-ndjson").splitlines()
+        self.assertEqual([json.loads(line)["outcome"] for line in results], ["applied"] * len(ids))
+        self.await_writes()
+        self.model.check(self.node)
+
+    def test_constant_size_command_is_rejected(self):
+        self.workspace.run("app", "install", str(ROOT / "apps/queue-wat"), f"--at={self.node.http}")
+        commands = "/v1/apps/queue/commands"
+        self.node.call("POST", f"{commands}/add", "aaaa")
+        self.overfill()
+        # Each turn replaces the first row. The second one of a batch would find that row deleted.
+        for keys in (["bbbb"], ["b", "c"]):
+            batch = "".join(json.dumps({"command": "turn", "payload": key}) + "\n" for key in keys)
+            with self.assertRaises(Rejected) as rejected:
+                self.node.send("POST", commands, batch.encode(), "application/x-ndjson")
+            self.assertEqual(rejected.exception.code, "disk_full")
+        self.node.call("POST", f"{commands}/turn", "b")

@@ -67,6 +67,7 @@ fn own_metrics(
         apply_stood_seconds: is_stalled.then_some(interval.as_secs_f64()),
         disk_free_bytes: value("seachange_disk_free_bytes"),
         disk_total_bytes: value("seachange_disk_total_bytes"),
+        disk_reserved_bytes: value("seachange_disk_reserved_bytes"),
         clock_off_seconds: value("seachange_clock_off_seconds"),
         log_ahead_ms: status.map_or(0, |status| status.log_ahead_ms),
         elections: status.map_or(0, |status| status.elections),
@@ -118,6 +119,17 @@ pub(super) fn findings(member: &MemberMetrics) -> Vec<HealthFinding> {
 
 fn disk_space(member: &MemberMetrics) -> Option<Diagnosis> {
     let (free, total) = (member.disk_free_bytes?, member.disk_total_bytes?);
+    // The space for a compaction can be a large part of the disk. Below it, the finding is `disk_full`.
+    if let Some(reserved) = member.disk_reserved_bytes
+        && (reserved..reserved + (total * DISK_FREE_MIN).min(reserved)).contains(&free)
+    {
+        let condition = format!(
+            "has {} free on its disk, and rejects writes below {}",
+            bytes(free),
+            bytes(reserved)
+        );
+        return Some((HealthCode::DiskSpaceLow, condition));
+    }
     (free < total * DISK_FREE_MIN).then(|| {
         let (free, total, percent) = (bytes(free), bytes(total), DISK_FREE_MIN * 100.0);
         let condition = format!("has {free} of {total} free on its disk, less than {percent:.0}%");

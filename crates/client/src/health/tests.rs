@@ -335,6 +335,12 @@ fn performance_thresholds_are_exclusive() {
 }
 
 #[test]
+fn low_space_counts_compaction_headroom() {
+    let with_free = |free| diagnose(|it| (it.disk_free_bytes, it.disk_reserved_bytes) = (Some(free), Some(0.4)));
+    assert_eq!((with_free(0.45), with_free(0.55)), (vec![DiskSpaceLow], vec![]));
+}
+
+#[test]
 fn root_cause_takes_precedence() {
     assert_eq!(diagnose(|it| (it.fsync, it.append) = (p99(0.2), p99(0.5))), [SlowFsync]);
     assert_eq!(

@@ -135,6 +135,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::ReplicationStalled => HealthCode::ReplicationStalled,
         ProblemKind::HistoryConflict => HealthCode::HistoryConflict,
         ProblemKind::EvidenceMissing => HealthCode::EvidenceMissing,
+        ProblemKind::SnapshotTooLarge => HealthCode::DiskSpaceLow,
     }
 }
 

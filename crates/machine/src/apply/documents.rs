@@ -8,7 +8,7 @@ use crate::command::context::{CommandContext, Tables};
 use crate::command::run::WriteOrigin;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::{self, Items};
-use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, Stop, TIMERS};
+use crate::{Body, Catalog, ChangeStep, Context, Contract, Decision, Feature, Index, Misuse, Step, Stop, TIMERS};
 
 const APPLICATION: &str = "documents";
 
@@ -24,6 +24,33 @@ impl crate::Request {
                     .flatten()
                     .all(|write| write.get("how").is_some_and(|how| how.get() == r#""delete""#))
             })
+    }
+}
+
+impl Catalog {
+    /// Returns whether an entry plans the drop of a collection, or switches a change of the collections, which a drop must wait for.
+    #[must_use]
+    pub fn advances_collection_drop(&self, body: &Body) -> bool {
+        let (plan, contract) = match body.bare() {
+            Body::PlanApplication(plan) => (plan, None),
+            Body::PlanWithSafeguards(it) => (&it.plan, it.safeguards.contract.as_deref()),
+            Body::ChangeStep(it) if it.step == Step::Switch => {
+                return self
+                    .upgrade(it.change)
+                    .is_some_and(|upgrade| self.is_builtin_documents(&upgrade.application));
+            }
+            _ => return false,
+        };
+        let Some(active) = self
+            .active_version(APPLICATION)
+            .filter(|_| self.is_builtin_documents(&plan.manifest.application))
+        else {
+            return false;
+        };
+        // A permanent drop first replaces the collection's rules with this marker.
+        let markers = |contract: Option<&Contract>| contract.map_or(0, |it| it.config.matches(r#""/dropped""#).count());
+        plan.manifest.tables.len() < active.manifest.tables.len()
+            || markers(contract) > markers(self.contract(APPLICATION, active.manifest.version))
     }
 }
 

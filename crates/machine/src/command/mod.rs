@@ -4,5 +4,6 @@
 pub(crate) mod context;
 pub(crate) mod internal;
 pub(crate) mod run;
+mod space;
 mod stored;
 pub(crate) mod transform;

@@ -160,6 +160,8 @@ pub enum ProblemKind {
     HistoryConflict,
     /// An essential task has not completed a round recently.
     EvidenceMissing,
+    /// A node has no disk space for its next snapshot.
+    SnapshotTooLarge,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

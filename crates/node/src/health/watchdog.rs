@@ -21,6 +21,8 @@ use crate::storage::history;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The most that one round adds to a stall. A longer gap means that the whole process was suspended.
 const GAP_MAX: Duration = Duration::from_millis(1500);
+/// The decrease of the live bytes that counts as freeing space.
+const FREED_BYTES_MIN: u64 = 1 << 20;
 /// The time without progress after which health reports a stage, even if all members are equally slow.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// The same for replication, in which one entry can take several seconds on a slow link.
@@ -54,13 +56,14 @@ struct Timers {
 impl Watchdog {
     pub async fn run(mut self) {
         self.watch.report_rounds("watchdog");
-        let (mut timers, mut observed_at) = (Timers::default(), self.watch.now());
+        let (mut timers, mut observed_at, mut live_bytes_max) = (Timers::default(), self.watch.now(), 0);
         while self.watch.pause(INTERVAL).await {
             let (view, now) = (self.vitals.group.view(), self.watch.now());
             let passed = (now - std::mem::replace(&mut observed_at, now)).min(GAP_MAX);
             let responses = self.vitals.responses(now);
             let leader = view.leader.and_then(|leader| responses.get(&leader)?.as_ref());
             self.update_space(&responses, leader);
+            self.observe_deletions(&mut live_bytes_max);
             let stall = self.observe_local(&mut timers, &view, passed);
             let mut verdict = Verdict {
                 problems: Vec::from_iter(self.observe_replication(&mut timers, &view, leader, passed)),
@@ -135,8 +138,8 @@ impl Watchdog {
         let lags = leader
             .and_then(|leader| leader.applied)
             .is_some_and(|(applied, _)| applied > view.last);
-        // A download times out if it makes no progress.
-        if !self.vitals.maintenance.is_fetching() {
+        // A download times out if it makes no progress, but one that does not fit is repeated indefinitely.
+        if !self.vitals.maintenance.is_fetching() || self.vitals.disk_space.is_low() {
             timers.entries.observe(view.last, lags, passed);
         }
         timers
@@ -186,13 +189,32 @@ impl Watchdog {
             .iter()
             .map(|(node, report)| (*node, report.unwrap_or_default().space));
         let spaces: BTreeMap<NodeId, Space> = spaces.chain([(group.node(), disk_space.space())]).collect();
-        disk_space.record_full_member(spaces.values().any(|space| *space < Space::Ample));
+        let full = responses
+            .values()
+            .flatten()
+            .filter(|report| report.space < Space::Ample);
+        let own = disk_space.is_low().then(|| self.watch.state.applied.get());
+        disk_space.record_full_member(full.map(|report| report.applied.unwrap_or_default().0).chain(own).min());
         let shortage = quorum_space::of(&group.voter_sets(), &spaces).filter(|space| *space < Space::Ample);
         // The leader checks its own disk when it admits a request, with a more recent measurement.
         disk_space.record_quorum(shortage.filter(|_| !responses.is_empty()).map(|limit| {
             let full = spaces.iter().filter(|(_, space)| **space <= limit);
             (limit, Vec::from_iter(full.map(|(node, _)| self.name(*node))).join(", "))
         }));
+    }
+
+    /// Notices that the rows have shrunk, for whatever reason, so that a full follower may use its reserve to reach those entries.
+    fn observe_deletions(&self, live_bytes_max: &mut u64) {
+        let Some(live_bytes) = self.vitals.maintenance.usage().and_then(|usage| usage.live_bytes) else {
+            return;
+        };
+        let has_shrunk = live_bytes.saturating_add(FREED_BYTES_MIN) <= *live_bytes_max;
+        if has_shrunk {
+            self.vitals.record_freed_space();
+        }
+        if has_shrunk || live_bytes > *live_bytes_max {
+            *live_bytes_max = live_bytes;
+        }
     }
 
     /// Compares the last applied entry of each member with this node's committed entries.

@@ -5,5 +5,6 @@ pub(crate) mod digest_comparison;
 pub(crate) mod digest_reads;
 pub(crate) mod disk_monitor;
 pub(crate) mod local_metadata;
+mod purge;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;

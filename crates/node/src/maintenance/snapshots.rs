@@ -1,17 +1,17 @@
 //! Creates snapshots periodically, so that the log can be purged.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use environment::Instant;
-use machine::{Index, NodeId, Setting};
+use machine::{NodeId, Setting};
 use store::log::Log;
 use store::snapshot::Header;
 use store::state::Reclaim;
 use tracing::warn;
 
+use super::purge::Purger;
 use crate::background::StateWatch;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
 use crate::raft::Group;
@@ -22,7 +22,7 @@ use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 /// The size of the entries in one round from which the node is busy, and the time without such a round after which it is quiet.
 const BUSY_BYTES: u64 = 256 << 10;
 const QUIET_AFTER: Duration = Duration::from_secs(10);
-/// The size of obsolete files that never justifies a snapshot.
+/// The size of obsolete files that does not justify a snapshot, unless the disk is full.
 const GARBAGE_BYTES_MIN: u64 = 8 << 20;
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
@@ -38,13 +38,13 @@ pub async fn run(
     options: MaintenanceOptions,
 ) {
     let snapshot_store = maintenance.snapshot_store();
-    // The newest snapshot that Raft knows about.
     let mut snapshot = snapshot_store.newest().map(|header| header.index).unwrap_or_default();
     let mut snapshot_bytes = snapshot_store.created_bytes();
     // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
     let mut pending_bytes = log.bytes_between(snapshot, watch.state.summary().applied);
     let mut counted = applied_bytes.load(Ordering::Relaxed);
     let (mut backoff, mut quiet_since) = (Backoff::default(), watch.now());
+    let mut purger = Purger::new(&group, &log, &disk_space);
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let applied = applied_bytes.load(Ordering::Relaxed);
         let added = applied - std::mem::replace(&mut counted, applied);
@@ -59,13 +59,7 @@ pub async fn run(
         let cost_bytes = if is_cheap { 0 } else { snapshot_bytes };
         let set = catalog.setting(Setting::SnapshotLogBytes);
         let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), cost_bytes);
-        // Raft enforces the limit on the number of retained entries, so only the size limit is enforced here. Check on
-        // every iteration, because Raft learns of a new snapshot asynchronously.
-        let purged = log.purged().map(|(purged, _)| purged).unwrap_or_default();
-        let bytes_after = |index| log.bytes_between(index, snapshot);
-        if let Some(through) = purge_point(purged..snapshot, if is_low { 0 } else { interval_bytes }, bytes_after) {
-            group.purge(through).await;
-        }
+        purger.purge(snapshot, if is_low { 0 } else { interval_bytes }).await;
         let staggered_bytes = staggered(pending_bytes, group.node());
         let is_postponed = is_early(staggered_bytes, cost_bytes)
             && has_space_to_postpone(pending_bytes, cost_bytes, disk_space.above_reserve())
@@ -78,11 +72,13 @@ pub async fn run(
         if !is_due || !backoff.allows(watch.now(), disk_space.snapshot_budget()) {
             continue;
         }
-        match create(&maintenance, frees_space).await {
+        let created = create(&maintenance, frees_space).await;
+        disk_space.record_snapshot(created.is_ok(), snapshot_bytes + pending_bytes);
+        match created {
             Ok(header) => {
                 (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.created_bytes(), 0);
                 backoff = Backoff::default();
-                group.snapshot_created().await;
+                purger.announce(snapshot).await;
             }
             Err(error) if error.to_string() == STOPPING && watch.is_stopping() => return,
             Err(error) => {
@@ -117,7 +113,12 @@ fn retains_garbage(maintenance: &Maintenance, disk_space: &DiskSpace, is_quiet: 
         _ if is_quiet => usage.stored_bytes / 2,
         _ => return false,
     };
-    maintenance.snapshot_store().obsolete_bytes(&*backend.view()) > tolerated.max(GARBAGE_BYTES_MIN)
+    maintenance.snapshot_store().obsolete_bytes(&*backend.view())
+        > tolerated.max(if disk_space.is_low() {
+            GARBAGE_BYTES_MIN / 8
+        } else {
+            GARBAGE_BYTES_MIN
+        })
 }
 
 /// Returns whether a lone node's snapshot shares the state's files although a copy would fit, or is a copy that keeps the disk full.
@@ -153,28 +154,6 @@ impl Backoff {
     fn allows(&self, now: Instant, budget: u64) -> bool {
         now >= self.until || budget / 5 * 4 > self.budget
     }
-}
-
-/// Returns the lowest index to purge through so that the log before the snapshot fits its byte limit, or `None` if it fits.
-///
-/// `retained` is the range from the last purged entry to the snapshot, and `bytes_after` returns the size of the log
-/// between an entry and the snapshot. The limit is one snapshot interval. That interval grows with the state, because a
-/// follower needs longer to fetch a large snapshot and must still find the entries that follow it.
-fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn(Index) -> u64) -> Option<Index> {
-    let fits = |index| bytes_after(Index(index)) <= interval_bytes.max(LOG_KEEP_BYTES_MIN);
-    let (mut too_early, mut enough) = (retained.start.0, retained.end.0);
-    if retained.is_empty() || fits(too_early) {
-        return None;
-    }
-    while enough - too_early > 1 {
-        let middle = too_early.midpoint(enough);
-        if fits(middle) {
-            enough = middle;
-        } else {
-            too_early = middle;
-        }
-    }
-    Some(Index(enough))
 }
 
 /// Returns the size of the log as this node counts it, which is up to an eighth less for a large log. All members apply the same
@@ -214,19 +193,6 @@ fn snapshot_interval_bytes(configured: u64, last_bytes: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retained_log_is_limited_by_bytes() {
-        // Eight entries fill the minimum, and the snapshot is at entry 100.
-        let bytes_after = |index: Index| (100 - index.0) * (LOG_KEEP_BYTES_MIN / 8);
-        let check = |purged, interval| purge_point(Index(purged)..Index(100), interval, bytes_after).map(|at| at.0);
-        assert_eq!(check(0, 1), Some(92));
-        assert_eq!(check(91, LOG_KEEP_BYTES_MIN), Some(92));
-        assert_eq!(check(92, 1), None);
-        assert_eq!(check(0, 4 * LOG_KEEP_BYTES_MIN), Some(68));
-        assert_eq!(check(0, u64::MAX), None);
-        assert_eq!(check(120, 1), None);
-    }
 
     #[test]
     fn large_snapshots_are_staggered() {

@@ -14,12 +14,11 @@ use machine::migration::model::assessment::Finding;
 use machine::migration::model::journal::{PageRequest, SourcePage};
 use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
-    ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Entry, EventPage, FaultTolerance, Feature,
-    Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId, Offset, Overview, PackedRequests, Pending, PlanMembers,
-    RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request, RequestWithCaller, SkipEntry,
-    Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls,
-    kafka, refused,
+    BatchPage, Body, Catalog, ChangePage, ChangesRequest, ClientStatePage, ClusterId, Commands, Consistency, Consumers,
+    Decision, Entry, EventPage, FaultTolerance, Feature, Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId,
+    Offset, Overview, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply,
+    Request, RequestWithCaller, SkipEntry, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply,
+    TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -37,7 +36,7 @@ use crate::metrics::Metrics;
 use crate::migration::takeover::assessment;
 use crate::peer::frames::Kind;
 use crate::peer::messages::Proposed;
-use crate::pipeline::driver::{Admission, Event, LeaderTerm, Replies};
+use crate::pipeline::driver::{Admission, Event, LeaderTerm};
 use crate::pipeline::forwarded_batches;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, LeaderCalls, MemberView, is_alive};
@@ -109,18 +108,14 @@ pub struct Handle {
 
 impl Handle {
     /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
-    /// `purpose` is called only if the disk is full.
-    fn require_serving(&self, purpose: impl FnOnce() -> Purpose) -> Result<LeaderTerm, SubmitError> {
+    pub(super) fn require_serving(&self, purpose: Purpose) -> Result<LeaderTerm, SubmitError> {
         let term = self.require_leading()?;
-        self.disk_space.check(Purpose::Normal).or_else(|full| {
-            // Below this level, followers would reject a deletion, and it would free no space.
-            let frees_space = self.applied_state.catalog().cluster.level >= crate::storage::FILE_SNAPSHOT_LEVEL;
-            if frees_space {
-                self.disk_space.check(purpose())
+        self.disk_space
+            .check(if purpose == Purpose::Normal || self.reclaims_space() {
+                purpose
             } else {
-                Err(full)
-            }
-        })?;
+                Purpose::Normal
+            })?;
         self.require_resumed()?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
@@ -157,39 +152,6 @@ impl Handle {
         }
     }
 
-    /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
-    fn enqueue_in_order(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
-        let leader_term = self.require_serving(|| Purpose::of_requests(&requests));
-        let mut refused = leader_term.as_ref().err().cloned();
-        let leader_term = leader_term.unwrap_or_default();
-        let mut enqueue = |request: Request| {
-            if let Some(error) = &refused {
-                return Err(error.clone());
-            }
-            let enqueued = self.enqueue_batch(&[request], leader_term);
-            refused = enqueued.as_ref().err().cloned();
-            enqueued
-        };
-        requests.into_iter().map(&mut enqueue).collect()
-    }
-
-    fn enqueue_batch(&self, requests: &[Request], leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
-        check_batch_size(requests)?;
-        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), leader_term)?;
-        self.events.send(Event::Submit(submission)).map_err(|_| stopped())?;
-        self.fitness.count_accepted(requests.len());
-        Ok(replies)
-    }
-
-    async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
-        let leader_term = self.require_serving(|| Purpose::of_requests(requests))?;
-        let replies = await_replies(self.enqueue_batch(requests, leader_term)).await?;
-        if self.disk_space.has_full_member() && Purpose::of_requests(requests) == Purpose::MayUseReserve {
-            self.vitals.record_freed_space();
-        }
-        Ok(replies)
-    }
-
     async fn propose_drain(&self, node: NodeId, body: Body) -> Result<Decision, SubmitError> {
         let _guard = self.draining.lock().await;
         self.require_leading()?;
@@ -209,13 +171,13 @@ impl Handle {
     pub(super) async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
-        let purpose = self.disk_space.admit(&body, bytes)?;
+        let purpose = self.admit_to_disk(&body, bytes).await?;
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }
         let is_client_request = body.is_client_request();
         if is_client_request {
-            self.require_serving(|| purpose)?;
+            self.require_serving(purpose)?;
         }
         if let Body::RegisterNode(newcomer) | Body::JoinNode(JoinNode { node: newcomer, .. }) = body.bare()
             && (self.applied_state.catalog().cluster.nodes.values()).all(|node| node.nonce != newcomer.nonce)
@@ -451,39 +413,17 @@ fn encode_unstamped(body: &Body) -> Vec<u8> {
     Entry { time, body }.to_bytes()
 }
 
-fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
-    let mut bytes = 0;
-    for request in requests {
-        request
-            .check_size()
-            .map_err(|error| SubmitError::TooLarge(error.to_string()))?;
-        bytes += request.encoded_bytes_max();
-    }
-    if requests.len() > 1 && (requests.len() > ATOMIC_BATCH_COMMANDS_MAX || bytes > ATOMIC_BATCH_BYTES_MAX) {
-        return Err(SubmitError::TooLarge(format!(
-            "a batch of {} requests and {bytes} bytes is too large: the limits are {ATOMIC_BATCH_COMMANDS_MAX} \
-                 requests and {ATOMIC_BATCH_BYTES_MAX} bytes",
-            requests.len()
-        )));
-    }
-    Ok(())
-}
-
-fn stopped() -> SubmitError {
+pub(super) fn stopped() -> SubmitError {
     SubmitError::Unavailable("the node is stopping".to_owned())
 }
 
-async fn await_replies(enqueued: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
-    enqueued?.await.unwrap_or_else(|_| Err(unknown()))
-}
-
-fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
+pub(super) fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
     replies.pop().ok_or_else(|| {
         SubmitError::OutcomeUnknown("the entry was applied but produced no reply for the request".to_owned())
     })
 }
 
-fn unknown() -> SubmitError {
+pub(super) fn unknown() -> SubmitError {
     SubmitError::OutcomeUnknown("the node stopped before the reply was known".to_owned())
 }
 
@@ -503,14 +443,7 @@ impl Commands for Handle {
     }
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
-        let metrics = &*self.metrics;
-        let response = |enqueued| -> Pending<'_, _> {
-            Box::pin(async move {
-                let responded = await_replies(enqueued).await.and_then(only);
-                responded.inspect_err(|error| metrics.refused(error))
-            })
-        };
-        self.enqueue_in_order(requests).into_iter().map(response).collect()
+        self.submit_locally_in_order(&requests)
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
@@ -804,31 +737,6 @@ mod tests {
     use machine::{Digest, ModuleChunk};
 
     use super::*;
-
-    #[test]
-    fn request_size_limits_are_enforced() {
-        let request = |name: usize, payload: usize| Request {
-            caller: None,
-            idempotency_key: None,
-            application: "a".repeat(name),
-            command: "c".repeat(name),
-            version: 1,
-            payload: vec![0; payload].into(),
-        };
-        let (name, payload) = (log_limits::NAME_BYTES_MAX, log_limits::COMMAND_BYTES_MAX);
-        assert_eq!(check_batch_size(&[request(name, payload)]), Ok(()));
-        for past in [request(name + 1, 0), request(1, payload + 1)] {
-            assert!(matches!(check_batch_size(&[past]), Err(SubmitError::TooLarge(_))));
-        }
-        let many = |count: usize, payload: usize| vec![request(1, payload); count];
-        assert_eq!(check_batch_size(&many(ATOMIC_BATCH_COMMANDS_MAX, 1)), Ok(()));
-        for past in [
-            many(ATOMIC_BATCH_COMMANDS_MAX + 1, 1),
-            many(2, ATOMIC_BATCH_BYTES_MAX / 2),
-        ] {
-            assert!(matches!(check_batch_size(&past), Err(SubmitError::TooLarge(_))));
-        }
-    }
 
     #[test]
     fn control_entry_size_is_measured() {

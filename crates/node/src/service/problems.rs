@@ -22,6 +22,12 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(handle.vitals.problems(handle.metrics.clock.now()));
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.call_problems(summary));
+    if handle.disk_space.lacks_snapshot_space() {
+        let name = catalog.node_name(handle.node);
+        problems.push(ProblemKind::SnapshotTooLarge.with(format!(
+            "node {name} has no disk space for a snapshot, so its log keeps growing"
+        )));
+    }
     let restarts = TaskGroup::of(handle.leader.environment()).map(TaskGroup::restarts);
     for Restart { task, .. } in restarts.unwrap_or_default() {
         problems.push(ProblemKind::TaskFailing.with(format!(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use machine::log::codec::Codec;
-use machine::{Body, Entry, Request, RequestsBy, SubmitError};
+use machine::{Body, Entry, Index, Request, RequestsBy, SubmitError};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -39,8 +39,8 @@ impl Purpose {
         }
     }
 
-    /// Classifies commands. Only the deletion of documents is known to free space.
-    pub fn of_requests(requests: &[Request]) -> Purpose {
+    /// Classifies commands without running them. Only the deletion of documents is known to free space.
+    fn of_requests(requests: &[Request]) -> Purpose {
         let deletes =
             |request: &Request| request.payload.len() <= RESERVE_ENTRY_BYTES_MAX && request.only_deletes_documents();
         if !requests.is_empty() && requests.iter().all(deletes) {
@@ -69,7 +69,8 @@ struct Shared {
     free: AtomicU64,
     /// The space that is held back for compactions, in addition to the reserve.
     headroom: AtomicU64,
-    has_full_member: AtomicBool,
+    full_member_applied: AtomicU64,
+    lacks_snapshot_space: AtomicBool,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
     quorum: Mutex<Option<(Space, String)>>,
     /// The free space below which this node, as a follower, rejects ordinary entries.
@@ -85,7 +86,8 @@ impl DiskSpace {
             free: AtomicU64::new(u64::MAX),
             quorum: Mutex::default(),
             headroom: AtomicU64::new(0),
-            has_full_member: AtomicBool::new(false),
+            full_member_applied: AtomicU64::new(u64::MAX),
+            lacks_snapshot_space: AtomicBool::new(false),
             floor: AtomicU64::new(reserve / 2),
         }))
     }
@@ -124,6 +126,18 @@ impl DiskSpace {
         store::state::write_budget(self.free(), self.0.reserve, true)
     }
 
+    /// Records the result of an attempt to create a snapshot of at most `bytes` bytes.
+    pub fn record_snapshot(&self, is_created: bool, bytes: u64) {
+        self.0
+            .lacks_snapshot_space
+            .store(!is_created && bytes > self.snapshot_budget(), Ordering::Relaxed);
+    }
+
+    /// Returns whether the last snapshot did not fit, although the node still accepts writes.
+    pub fn lacks_snapshot_space(&self) -> bool {
+        self.0.lacks_snapshot_space.load(Ordering::Relaxed) && !self.is_low()
+    }
+
     /// Returns whether the free space is below the reserve.
     pub fn is_low(&self) -> bool {
         self.free() < self.reserved()
@@ -154,7 +168,7 @@ impl DiskSpace {
         match purpose {
             Purpose::Normal if free < reserve => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
-                     and writes resume automatically; until then you can still abort or revert a change, or trim a \
+                     and writes resume automatically; until then you can still delete data, abort or revert a change, or trim a \
                      stream"
             ))),
             Purpose::MayUseReserve if free < self.hard_minimum() => Err(SubmitError::DiskFull(format!(
@@ -169,7 +183,7 @@ impl DiskSpace {
     /// Like [`DiskSpace::check`], for a control entry of `bytes` bytes. Returns the entry's purpose.
     pub fn admit(&self, body: &Body, bytes: usize) -> Result<Purpose, SubmitError> {
         let purpose = match body.bare() {
-            // Expiries free space, and a client needs a session to delete documents.
+            // A timer may delete rows, and a client needs a session to do so.
             Body::RunTimers(_) | Body::OpenSession if self.is_in_first_quarter() => Purpose::MayUseReserve,
             _ => Purpose::of(body, bytes),
         };
@@ -190,7 +204,7 @@ impl DiskSpace {
             ))),
             (Some((_, names)), Purpose::Normal) => Err(SubmitError::DiskFull(format!(
                 "no quorum has more disk space than its reserve: free some on {names}, and writes resume automatically; \
-                 until then you can still abort or revert a change, or trim a stream"
+                 until then you can still delete data, abort or revert a change, or trim a stream"
             ))),
             (Some(_), Purpose::MayUseReserve) | (None, _) => Ok(()),
         }
@@ -201,13 +215,15 @@ impl DiskSpace {
         *self.0.quorum.lock() = shortage;
     }
 
-    /// Records whether any member has less free space than its reserve.
-    pub fn record_full_member(&self, is_full: bool) {
-        self.0.has_full_member.store(is_full, Ordering::Relaxed);
+    /// Records the lowest applied index of the responding members that have less free space than their reserve, if there are any.
+    pub fn record_full_member(&self, applied: Option<Index>) {
+        self.0
+            .full_member_applied
+            .store(applied.map_or(u64::MAX, |index| index.0), Ordering::Relaxed);
     }
 
-    pub fn has_full_member(&self) -> bool {
-        self.0.has_full_member.load(Ordering::Relaxed)
+    pub fn full_member_applied(&self) -> Option<Index> {
+        Some(Index(self.0.full_member_applied.load(Ordering::Relaxed))).filter(|index| index.0 < u64::MAX)
     }
 
     /// Returns the entries that this node can store as a follower.
@@ -359,6 +375,16 @@ mod tests {
             ] {
                 assert_eq!(disk_space.admit(&body, 0).is_ok(), is_allowed, "{free}");
             }
+        }
+    }
+
+    #[test]
+    fn oversized_snapshot_is_reported() {
+        let disk_space = DiskSpace::new(1000);
+        disk_space.record(2000);
+        for (is_created, bytes, is_reported) in [(false, 1600, true), (true, 1600, false), (false, 1400, false)] {
+            disk_space.record_snapshot(is_created, bytes);
+            assert_eq!(disk_space.lacks_snapshot_space(), is_reported);
         }
     }
 

@@ -90,7 +90,7 @@ impl Code {
             }
             Code::DiskFull => {
                 "Free space on the node's disk; the node then accepts writes again automatically. You can still \
-                     trim streams and revert changes."
+                     delete data, trim streams and revert changes."
             }
             Code::FeedOff => {
                 "Enable the feed with PUT /v1/apps/{app}/tables/{table}/changes, or follow the table with \

@@ -140,6 +140,12 @@ impl Sessions {
         }
     }
 
+    pub(crate) fn has_reply(&self, key: &IdempotencyKey) -> bool {
+        self.open
+            .get(&key.session)
+            .is_some_and(|session| session.replies.get(key.sequence).is_some())
+    }
+
     /// Caches the reply to a request that was [`SessionLookup::New`]. Discards the replies that the client has
     /// confirmed receiving, and those that exceed the limits.
     pub(crate) fn remember(&mut self, idempotency_key: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {

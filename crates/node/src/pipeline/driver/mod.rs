@@ -49,6 +49,13 @@ pub struct Submission {
     _permit: AdmissionPermit,
 }
 
+impl Submission {
+    pub(crate) fn reject(self, error: SubmitError) {
+        // The client may have stopped waiting.
+        self.replies.send(Err(error)).ok();
+    }
+}
+
 /// The receiver for the replies to one submission.
 pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
 

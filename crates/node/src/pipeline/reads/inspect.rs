@@ -1,6 +1,6 @@
-//! Reads rows of the state machine's own tables.
+//! The node's own reads of the applied state.
 
-use machine::{ReadError, StateError, StateRead};
+use machine::{ReadError, StateError, StateRead, TimeMs};
 
 use super::{Job, Reader, Readers, ReplySender};
 
@@ -10,11 +10,27 @@ impl Readers {
         &self,
         read: impl Fn(&dyn StateRead) -> Result<T, StateError> + Clone + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
+        self.on_reader(move |reader| {
+            read(&reader.shared.read().state).map_err(|error| ReadError::Unavailable(error.to_string()))
+        })
+        .await
+    }
+
+    /// See [`machine::Machine::timers_free_space`].
+    pub(crate) async fn timers_free_space(&self, now: TimeMs) -> bool {
+        let predicted = self.on_reader(move |reader| {
+            let shared = reader.shared.read();
+            Ok(shared.machine.timers_free_space(&shared.state, now))
+        });
+        predicted.await.unwrap_or(false)
+    }
+
+    async fn on_reader<T: Send + 'static>(
+        &self,
+        run: impl Fn(&mut Reader) -> Result<T, ReadError> + Clone + Send + Sync + 'static,
+    ) -> Result<T, ReadError> {
         let job = |reply: ReplySender<T>| {
-            let read = read.clone();
-            let run = move |reader: &mut Reader| {
-                read(&reader.shared.read().state).map_err(|error| ReadError::Unavailable(error.to_string()))
-            };
+            let run = run.clone();
             // The requester may have stopped waiting.
             Job::Inspect(Box::new(move |reader| drop(reply.send(reader.catch_panic(run)))))
         };

@@ -5,6 +5,7 @@ mod inspect;
 mod journal;
 mod topics;
 mod transactions;
+mod trials;
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -86,6 +87,8 @@ struct EventsRequest {
 pub struct Readers {
     queues: Arc<Vec<mpsc::Sender<Job>>>,
     next: Arc<AtomicUsize>,
+    /// The number of undecided trials.
+    trials: Arc<AtomicUsize>,
     applied_state: Arc<AppliedState>,
     environment: Environment,
     clocks: Clocks,
@@ -121,6 +124,7 @@ impl Readers {
         Readers {
             queues: Arc::new(queues),
             next: Arc::default(),
+            trials: Arc::default(),
             applied_state: applied_state.clone(),
             environment: environment.clone(),
             clocks: clocks.clone(),

@@ -125,6 +125,25 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
+    /// Returns whether the timers of an entry at `now` would mostly expire rows, or would continue the drop of a collection.
+    pub fn timers_free_space(&self, state: &dyn StateRead, now: TimeMs) -> bool {
+        let timers = self
+            .select_timers(state, now)
+            .map(|(timers, _)| timers)
+            .unwrap_or_default();
+        let expiries = timers.iter().filter(|timer| {
+            // The expiries of removed applications and of retained tables are only postponed.
+            let (application, table) = application_of(&timer.owner);
+            table.is_some_and(|table| {
+                self.catalog.active_version(application).is_some() && !self.catalog.keeps_rows(application, table)
+            })
+        });
+        expiries.count() * 2 > timers.len()
+            || timers
+                .iter()
+                .any(|timer| self.catalog.is_builtin_documents(&timer.owner) && timer.key.starts_with(b"drop/"))
+    }
+
     /// Returns the timers for an entry at `now`, and the state of the rotation after it if there is a backlog.
     fn select_timers(&self, state: &dyn StateRead, now: TimeMs) -> Result<(Vec<Due>, Option<Rotation>), StateError> {
         let earliest = due(state, now)?;

@@ -1,0 +1,119 @@
+//! Predicts the effect of a command on disk space, so that a full node can accept deletions. It is not part of apply.
+
+use std::collections::BTreeSet;
+
+use super::context::{CommandContext, Tables};
+use super::run::{WriteOrigin, required_upcasts, upcast_payload};
+use crate::log::entry::RequestView;
+use crate::state::effects::Effects;
+use crate::{Applications, Call, CallOutcome, Machine, Request, Row, StateError, StateRead, TableId};
+
+type DeletedRows = BTreeSet<(TableId, Vec<u8>)>;
+
+impl Machine {
+    /// Runs a command without storing its effects. Returns whether it succeeds, deletes a row, and writes nothing or fewer bytes than
+    /// it removes. A retry that would receive its stored reply also qualifies.
+    ///
+    /// `deleted` collects the rows that the commands of one batch delete, so that each counts only once.
+    pub fn frees_space(
+        &self,
+        request: &Request,
+        deleted: &mut DeletedRows,
+        state: &dyn StateRead,
+        applications: &mut dyn Applications,
+        converter: &mut dyn Applications,
+    ) -> bool {
+        if request.idempotency_key.is_some_and(|key| self.sessions.has_reply(&key)) || request.only_deletes_documents()
+        {
+            return true;
+        }
+        let request = RequestView {
+            caller: request.caller.clone(),
+            idempotency_key: None,
+            application: &request.application,
+            command: &request.command,
+            version: request.version,
+            payload: &request.payload,
+        };
+        let Some(tables) = Tables::of(&self.catalog, request.application).filter(|_| self.denied(&request).is_none())
+        else {
+            return false;
+        };
+        let effects = self.effects_of(&request, &tables, state, applications, converter);
+        applications.end_entry();
+        converter.end_entry();
+        let Some(effects) = effects.filter(|effects| effects.writes.all().any(|(_, _, row)| row.is_none())) else {
+            return false;
+        };
+        let origin = WriteOrigin {
+            index: self.applied().next(),
+            position: 0,
+            command: request.command,
+        };
+        let sizes = self.row_changes(&effects, &tables, &origin, state).and_then(|changes| {
+            let (added, removed) = sizes(&effects, deleted, state)?;
+            Ok((
+                added
+                    + changes
+                        .iter()
+                        .map(|(_, key, value)| key.len() + value.len())
+                        .sum::<usize>(),
+                removed,
+            ))
+        });
+        sizes.is_ok_and(|(added, removed)| added == 0 || added < removed)
+    }
+
+    fn effects_of(
+        &self,
+        request: &RequestView<'_>,
+        tables: &Tables<'_>,
+        state: &dyn StateRead,
+        applications: &mut dyn Applications,
+        converter: &mut dyn Applications,
+    ) -> Option<Effects> {
+        tables.require_public(request.command).ok()?;
+        let upcasts = required_upcasts(tables, request).ok()?;
+        let converted = upcast_payload(tables, &upcasts, request, converter).ok()?.ok()?;
+        let (version, payload) = converted
+            .as_ref()
+            .map_or((request.version, request.payload), |(version, payload)| {
+                (*version, &payload[..])
+            });
+        let (call, index) = (
+            Call::Apply {
+                command: request.command,
+                version,
+                payload,
+            },
+            self.applied().next(),
+        );
+        // No entry has this position, so the result reveals nothing about the random numbers of a later command.
+        let mut context =
+            CommandContext::writing(tables, state, converter, self.position.time, index, (index.0, u64::MAX))
+                .expiring_at(self.expired_until())
+                .sent_by(&request.caller);
+        let mut outcome = applications
+            .call(&tables.version.manifest, &tables.version.code, call, &mut context)
+            .ok()?;
+        context.index(&mut outcome);
+        matches!(outcome, CallOutcome::Done(_)).then(|| context.into_effects())
+    }
+}
+
+/// Returns the bytes that `effects` add and remove.
+fn sizes(effects: &Effects, deleted: &mut DeletedRows, state: &dyn StateRead) -> Result<(usize, usize), StateError> {
+    let events = effects
+        .events
+        .iter()
+        .map(|(_, (key, value))| key.unwrap_or_default().len() + value.len());
+    let (mut added, mut removed) = (events.sum::<usize>(), 0);
+    for (table, key, new) in effects.writes.all() {
+        let bytes = |row: &Row| key.len() + row.document.len();
+        added += new.as_ref().map_or(0, bytes);
+        if new.is_some() || deleted.insert((table, key.to_vec())) {
+            removed += state.get(table, key)?.as_ref().map_or(0, bytes);
+        }
+    }
+    Ok((added, removed))
+}

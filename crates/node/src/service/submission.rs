@@ -1,0 +1,158 @@
+//! Passes commands to the driver.
+
+use futures::FutureExt;
+use machine::{
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, PackedRequests, Pending, Reply, Request, SubmitError,
+};
+
+use super::handle::{Handle, only, stopped, unknown};
+use crate::limits::RESERVE_ENTRY_BYTES_MAX;
+use crate::pipeline::driver::{Event, LeaderTerm, Replies, Submission};
+use crate::storage::disk_space::Purpose;
+
+type Enqueued = Result<Replies, SubmitError>;
+
+/// Submissions that reach the driver only if they free space.
+struct Trial {
+    submissions: Vec<Submission>,
+    rejection: SubmitError,
+}
+
+impl Handle {
+    pub(super) async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
+        let enqueued = {
+            let (leader_term, mut trial) = self.accept(requests)?;
+            let enqueued = self.enqueue(requests, leader_term, trial.as_mut());
+            self.start_trial(trial, requests);
+            enqueued
+        };
+        await_replies(enqueued).await
+    }
+
+    /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
+    pub(super) fn submit_locally_in_order(&self, requests: &[Request]) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
+        let (mut leader_term, mut trial) = match self.accept(requests) {
+            Ok((leader_term, trial)) => (Ok(leader_term), trial),
+            Err(error) => (Err(error), None),
+        };
+        let enqueued = requests.chunks(1).map(|request| {
+            self.enqueue(request, leader_term.clone()?, trial.as_mut())
+                .inspect_err(|error| leader_term = Err(error.clone()))
+        });
+        let replies = enqueued.map(|enqueued| self.reply(enqueued).boxed()).collect();
+        self.start_trial(trial, requests);
+        replies
+    }
+
+    async fn reply(&self, enqueued: Enqueued) -> Result<Reply, SubmitError> {
+        await_replies(enqueued)
+            .await
+            .and_then(only)
+            .inspect_err(|error| self.metrics.refused(error))
+    }
+
+    /// Checks that this node can accept `requests`, and returns a trial if its disk is full.
+    fn accept(&self, requests: &[Request]) -> Result<(LeaderTerm, Option<Trial>), SubmitError> {
+        match self.require_serving(Purpose::Normal) {
+            Err(rejection @ SubmitError::DiskFull(_))
+                if requests.iter().all(|it| it.payload.len() <= RESERVE_ENTRY_BYTES_MAX) =>
+            {
+                Ok((
+                    self.require_serving(Purpose::MayUseReserve)?,
+                    Some(Trial {
+                        submissions: Vec::new(),
+                        rejection,
+                    }),
+                ))
+            }
+            // The requests would overtake earlier ones of the same connection.
+            Ok(_) if self.readers.pending_trials() > 0 => Err(SubmitError::DiskFull(
+                "disk space has just become available: retry the request".to_owned(),
+            )),
+            checked => Ok((checked?, None)),
+        }
+    }
+
+    fn enqueue(&self, requests: &[Request], leader_term: LeaderTerm, trial: Option<&mut Trial>) -> Enqueued {
+        check_batch_size(requests)?;
+        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), leader_term)?;
+        if let Some(trial) = trial {
+            trial.submissions.push(submission);
+        } else {
+            self.events.send(Event::Submit(submission)).map_err(|_| stopped())?;
+            self.fitness.count_accepted(requests.len());
+        }
+        Ok(replies)
+    }
+
+    fn start_trial(&self, trial: Option<Trial>, requests: &[Request]) {
+        let Some(Trial { submissions, rejection }) = trial.filter(|trial| !trial.submissions.is_empty()) else {
+            return;
+        };
+        let events = self.events.clone();
+        self.readers.try_out(requests.to_vec(), move |frees_space| {
+            for submission in submissions {
+                if frees_space {
+                    // If the driver has stopped, the client learns that from the dropped submission.
+                    events.send(Event::Submit(submission)).ok();
+                } else {
+                    submission.reject(rejection.clone());
+                }
+            }
+        });
+    }
+}
+
+async fn await_replies(enqueued: Enqueued) -> Result<Vec<Reply>, SubmitError> {
+    enqueued?.await.unwrap_or_else(|_| Err(unknown()))
+}
+
+fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
+    let mut bytes = 0;
+    for request in requests {
+        request
+            .check_size()
+            .map_err(|error| SubmitError::TooLarge(error.to_string()))?;
+        bytes += request.encoded_bytes_max();
+    }
+    if requests.len() > 1 && (requests.len() > ATOMIC_BATCH_COMMANDS_MAX || bytes > ATOMIC_BATCH_BYTES_MAX) {
+        return Err(SubmitError::TooLarge(format!(
+            "a batch of {} requests and {bytes} bytes is too large: the limits are {ATOMIC_BATCH_COMMANDS_MAX} \
+                 requests and {ATOMIC_BATCH_BYTES_MAX} bytes",
+            requests.len()
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::limits as log_limits;
+
+    use super::*;
+
+    #[test]
+    fn request_size_limits_are_enforced() {
+        let request = |name: usize, payload: usize| Request {
+            caller: None,
+            idempotency_key: None,
+            application: "a".repeat(name),
+            command: "c".repeat(name),
+            version: 1,
+            payload: vec![0; payload].into(),
+        };
+        let (name, payload) = (log_limits::NAME_BYTES_MAX, log_limits::COMMAND_BYTES_MAX);
+        assert_eq!(check_batch_size(&[request(name, payload)]), Ok(()));
+        for past in [request(name + 1, 0), request(1, payload + 1)] {
+            assert!(matches!(check_batch_size(&[past]), Err(SubmitError::TooLarge(_))));
+        }
+        let many = |count: usize, payload: usize| vec![request(1, payload); count];
+        assert_eq!(check_batch_size(&many(ATOMIC_BATCH_COMMANDS_MAX, 1)), Ok(()));
+        for past in [
+            many(ATOMIC_BATCH_COMMANDS_MAX + 1, 1),
+            many(2, ATOMIC_BATCH_BYTES_MAX / 2),
+        ] {
+            assert!(matches!(check_batch_size(&past), Err(SubmitError::TooLarge(_))));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+"""Blocks the background reads of the state's files."""
+
+import unittest
+
+from harness.cluster import ROOT
+from model import Model
+from node import Node, Workspace
+from test_kills import PURGE_EAGERLY, form_cluster
+
+
+class HungReads(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(Workspace())
+        self.node, self.flag = Node(self.workspace, "a"), self.workspace.directory / "hang"
+        form_cluster([self.node], *PURGE_EAGERLY)
+
+    def hanging(self, thread):
+        library = self.workspace.compile("hung_reads.c")
+        return {"LD_PRELOAD": library, "HANG_THREAD": thread, "HANG_WHILE": str(self.flag)}
+
+    def findings(self):
+        return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
+
+    def test_hung_deferred_read_is_reported(self):
+        self.workspace.run("app", "install", str(ROOT / "apps/resources-1"), f"--at={self.node.http}")
+        blind_write = ("POST", "/v1/apps/resources/commands/import", [{"id": "a", "kind": "b"}])
+        self.node.call(*blind_write)
+        self.node.verify()
+        self.node.start(variables=self.hanging("digest"))
+        self.node.await_scrub()
+        self.flag.touch()
+        self.node.call(*blind_write)
+        self.node.until("the blocked read", self.flag.read_text)
+        self.node.until("the finding", lambda: "evidence_missing" in self.findings(), interval=0.5)
+        self.flag.unlink()
+        self.node.until("the recovery", lambda: "evidence_missing" not in self.findings(), interval=0.5)
+        self.node.verify()
+
+    def test_promotion_waits_for_row_check(self):
+        model = Model()
+
+        def voters():
+            return {member["name"] for member in self.node.status()["members"] if member["voter"]}
+
+        self.node.until("the purge", lambda: model.churn(self.node) or self.node.metric("log_first_index") > 1)
+        self.flag.touch()
+        unverified, later = Node(self.workspace, "b"), Node(self.workspace, "c")
+        unverified.start(f"--join={self.node.peer}", variables=self.hanging("snapshot"))
+        unverified.until("the blocked check", self.flag.read_text)
+        model.check(unverified)
+        later.start(f"--join={self.node.peer}")
+        later.until("the promotion of the later node", lambda: "c" in voters())
+        self.assertEqual(voters(), {"a", "c"})
+        self.flag.unlink()
+        unverified.until("the promotion", lambda: "b" in voters())
