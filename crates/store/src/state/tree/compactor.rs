@@ -26,6 +26,8 @@ const QUIET_TICKS: u32 = 10;
 const PAUSE_TICKS_MAX: u32 = 600;
 /// The number of compactions without a write or any gain after which a stage pauses, in case a wrong estimate makes it repeat one.
 const ROUNDS_MAX: u32 = 16;
+/// The number of scans per tick that never causes a merge. A backup would upload the merge's output again.
+const FREE_SCANS: u64 = 1000;
 
 struct Compactor {
     shared: Arc<Shared>,
@@ -35,6 +37,9 @@ struct Compactor {
     ticks: u32,
     rounds: u32,
     stored_bytes: u64,
+    /// The number of scans that this thread has seen, and the seeks that a merge would have saved them.
+    scans: u64,
+    seeks: u64,
     /// The length of the last pause, and its remainder, in ticks.
     backoff: u32,
     pause: u32,
@@ -61,6 +66,8 @@ impl Compactor {
             ticks: 0,
             rounds: 0,
             stored_bytes: 0,
+            scans: 0,
+            seeks: 0,
             backoff: 0,
             pause: 0,
         }
@@ -100,8 +107,11 @@ impl Compactor {
             return Ok(true);
         }
         let version = self.shared.version();
+        let scans = self.shared.scans.load(Ordering::Relaxed);
+        let counted = (scans - std::mem::replace(&mut self.scans, scans)).saturating_sub(FREE_SCANS);
+        self.seeks += counted * policy::surplus_runs(&version, self.stage);
         let (step, is_urgent) = (
-            policy::next_step(&version, self.stage),
+            policy::next_step(&version, self.stage, self.seeks),
             self.stage == 0 || policy::is_behind(&version),
         );
         drop(version);
@@ -147,6 +157,7 @@ impl Compactor {
             })
         })?;
         self.shared.release_retired();
+        (self.scans, self.seeks) = (self.shared.scans.load(Ordering::Relaxed), 0);
         self.backoff = if is_complete {
             0
         } else {
@@ -349,6 +360,22 @@ mod tests {
         let (tree, mut compactor) = layered(directory.path());
         assert!(compactor.merge_by_stages(Load::Quiet).unwrap());
         assert_eq!(policy::table_bytes(&tree.shared.version(), 0..=BASE - 1), 0);
+        assert_newest_rows(&tree);
+    }
+
+    #[test]
+    fn frequent_scans_cause_merge() {
+        let directory = tempfile::tempdir().unwrap();
+        let (tree, _) = layered(directory.path());
+        let mut compactor = Compactor::new(tree.shared.clone(), 1);
+        for (scans, is_merged) in [(FREE_SCANS, false), (FREE_SCANS, false), (2 * FREE_SCANS, true)] {
+            for _ in 0..scans {
+                tree.scan(TableId(16), &500_usize.to_be_bytes(), None, false, &mut |_, _| false)
+                    .unwrap();
+            }
+            assert_eq!(compactor.work().unwrap(), is_merged);
+        }
+        assert_eq!(policy::surplus_runs(&tree.shared.version(), 1), 0);
         assert_newest_rows(&tree);
     }
 

@@ -61,6 +61,8 @@ struct Shared {
     writing: Mutex<()>,
     /// The number of batches since the tree was opened.
     writes: AtomicU64,
+    /// The number of scans since then.
+    scans: AtomicU64,
     /// The locks of the compaction stages. See [`policy`].
     stages: [Mutex<()>; policy::STAGES],
     /// The first failure of a write or a compaction, and whether it is damage. Its effect on disk is unknown, so nothing may follow it.
@@ -102,6 +104,7 @@ impl TreeBackend {
             current: RwLock::new(Arc::new(version)),
             writing: Mutex::default(),
             writes: AtomicU64::new(0),
+            scans: AtomicU64::new(0),
             stages: Default::default(),
             failure: Mutex::default(),
             changed: Condvar::new(),
@@ -270,6 +273,7 @@ impl Backend for TreeBackend {
         reverse: bool,
         visit: &mut Walk<'_>,
     ) -> Result<(), Error> {
+        self.shared.scans.fetch_add(1, Ordering::Relaxed);
         self.shared.version().walk(table, start, end, reverse, visit)
     }
 

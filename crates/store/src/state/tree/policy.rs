@@ -23,6 +23,8 @@ const FAN_IN: usize = 4;
 const RUNS_URGENT: usize = 12;
 /// The size at which the run of the first and the second stage moves on.
 const MOVE_BYTES: [u64; STAGES - 1] = [16 << 20, 128 << 20];
+/// The bytes that can be merged in about the time that a scan needs to seek in one run.
+const BYTES_PER_SEEK: u64 = 1 << 10;
 /// The approximate space that a table needs for a row, in addition to its live size.
 const ROW_OVERHEAD_BYTES: u64 = 10;
 /// The amount of garbage that never justifies a compaction.
@@ -69,8 +71,13 @@ pub(super) fn is_behind(version: &Version) -> bool {
     version.levels.iter().any(|runs| runs.len() >= RUNS_URGENT)
 }
 
-/// Returns the next routine step of a stage.
-pub(super) fn next_step(version: &Version, stage: usize) -> Option<Step> {
+/// Returns the number of runs that a stage's merge would eliminate.
+pub(super) fn surplus_runs(version: &Version, stage: usize) -> u64 {
+    (version.levels[2 * stage].len() + version.levels[2 * stage + 1].len()).saturating_sub(1) as u64
+}
+
+/// Returns the next routine step of a stage. `seeks` is the number of recent seeks in its surplus runs.
+pub(super) fn next_step(version: &Version, stage: usize, seeks: u64) -> Option<Step> {
     let (inbox, merged) = (2 * stage, 2 * stage + 1);
     let (runs, bytes) = (version.levels[inbox].len(), |level| table_bytes(version, level..=level));
     match MOVE_BYTES.get(stage) {
@@ -83,7 +90,9 @@ pub(super) fn next_step(version: &Version, stage: usize) -> Option<Step> {
         runs >= FAN_IN && bytes(inbox) * FAN_IN as u64 >= bytes(merged).saturating_sub(MOVE_BYTES[0] / 4);
     // The library deletes a blob file only in the merge after the one that dropped its last pointer.
     let frees_blobs = stage == 0 && version.blobs.values().any(|blobs| blobs.referenced_bytes == 0);
-    (is_worthwhile || runs >= 2 * FAN_IN || frees_blobs).then_some(Step::Merge(inbox, merged))
+    // Filters do not help scans, so merge early once the scans have cost as much as the merge.
+    let slows_scans = runs > 0 && seeks.saturating_mul(BYTES_PER_SEEK) > bytes(inbox) + bytes(merged);
+    (is_worthwhile || runs >= 2 * FAN_IN || frees_blobs || slows_scans).then_some(Step::Merge(inbox, merged))
 }
 
 /// Returns whether a level can move. The library would join several overlapping runs into one.
