@@ -15,8 +15,25 @@ pub(super) fn guarded<T>(directory: &Path, call: impl FnOnce() -> lsm_tree::Resu
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(LsmError::Io(error))) => Err(of_io(directory, &error)),
-        Ok(Err(error)) => Err(classified(directory, is_tree_damage(&error), error.to_string())),
+        Ok(Err(error)) => Err(classified(directory, is_tree_damage(&error), describe(&error))),
         Err(panic) => Err(of_panic(directory, &*panic)),
+    }
+}
+
+fn describe(error: &LsmError) -> String {
+    match error {
+        LsmError::ChecksumMismatch { .. } => "a block does not match its checksum".to_owned(),
+        LsmError::Io(error) => error.to_string(),
+        other => other.to_string(),
+    }
+}
+
+/// Adds the file's name to an error that counts as damage.
+pub(super) fn in_file(path: &Path, error: LsmError) -> LsmError {
+    if is_tree_damage(&error) {
+        corrupt(format!("{}: {}", path.display(), describe(&error))).into()
+    } else {
+        error
     }
 }
 

@@ -14,7 +14,7 @@ use machine::{Row, StateError, StateRead, TableId};
 use super::batch::{companion_key, is_row_key};
 use super::table_file::TableFile;
 use super::{Version, blob};
-use crate::state::damage::{classified, guarded, of_io};
+use crate::state::damage::{classified, guarded, in_file, of_io};
 use crate::state::files::{Origin, StateFile};
 use crate::state::key::{FullKey, parts};
 use crate::state::stored::{Bounds, bounds, to_row};
@@ -54,7 +54,9 @@ impl Version {
             .filter_map(|run| files_from(run, key).first())
         {
             if **file.table.metadata.key_range.min() <= *key
-                && let Some(entry) = file.get(&self.descriptors, key, hash)?
+                && let Some(entry) = file
+                    .get(&self.descriptors, key, hash)
+                    .map_err(|error| in_file(&file.table.path, error))?
             {
                 return Ok((!entry.is_tombstone()).then_some(entry));
             }
@@ -193,9 +195,10 @@ impl View for Version {
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error> {
         // Unlike a range, a scan reads ahead and bypasses the block cache.
         let scan = |file: &TableFile| -> Box<dyn Iterator<Item = Entry>> {
+            let path = file.table.path.clone();
             match file.table.scan() {
-                Ok(entries) => Box::new(entries),
-                Err(error) => Box::new(std::iter::once(Err(error))),
+                Ok(entries) => Box::new(entries.map(move |entry| entry.map_err(|error| in_file(&path, error)))),
+                Err(error) => Box::new(std::iter::once(Err(in_file(&path, error)))),
             }
         };
         let runs = self.levels.iter().flatten().map(|run| run.iter().flat_map(scan));

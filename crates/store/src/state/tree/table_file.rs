@@ -10,12 +10,16 @@ use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
 use lsm_tree::table::{Block, BlockHandle, BlockOffset, DataBlock, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice, Table};
+use parking_lot::Mutex;
 
 use super::version::Descriptors;
+use crate::state::damage::in_file;
 use crate::state::stored::Bounds;
 
 /// The size of the largest block that is read without the block cache. Caching a small one costs more than reading it again.
 const UNCACHED_BYTES_MAX: u32 = 16 << 10;
+/// The parts of a block that a scan decodes at once, each as its first entry and its length. Most scans end in the first.
+const PARTS: [(usize, usize); 2] = [(0, 4), (4, usize::MAX)];
 
 #[derive(Clone)]
 pub(super) struct TableFile {
@@ -25,6 +29,8 @@ pub(super) struct TableFile {
     pub references: Arc<[(u64, u64)]>,
     filter: Option<Arc<Directory<Slice>>>,
     index: Option<Arc<Directory<(u32, u32)>>>,
+    /// The uncached block that was read last. Repeated scans and ascending reads need it again.
+    last_block: Arc<Mutex<Option<(BlockOffset, DataBlock)>>>,
 }
 
 /// A sorted list of key ranges, each with a value.
@@ -87,6 +93,7 @@ impl TableFile {
                 .collect(),
             filter: None,
             index: None,
+            last_block: Arc::default(),
         })
     }
 
@@ -158,7 +165,12 @@ impl TableFile {
             )
         };
         if size <= UNCACHED_BYTES_MAX {
-            return read().map(DataBlock::new);
+            if let Some((_, block)) = self.last_block.lock().as_ref().filter(|(last, _)| *last == offset) {
+                return Ok(block.clone());
+            }
+            let block = DataBlock::new(read()?);
+            *self.last_block.lock() = Some((offset, block.clone()));
+            return Ok(block);
         }
         let load = || read().inspect(|block| cache.insert_block(id, offset, block.clone()));
         cache.get_block(id, offset).map_or_else(load, Ok).map(DataBlock::new)
@@ -182,19 +194,24 @@ impl TableFile {
         let blocks = index
             .values
             .get(index.position(start)..index.values.len().min(index.position(end) + 1));
-        Box::new(blocks.unwrap_or_default().iter().flat_map(move |location| {
-            match self.data_block(descriptors, *location) {
+        let parts = blocks
+            .unwrap_or_default()
+            .iter()
+            .flat_map(|location| PARTS.map(|part| (*location, part)));
+        Box::new(parts.flat_map(move |(location, (first, length))| {
+            match self.data_block(descriptors, location) {
                 Ok(block) => {
-                    let items = block
-                        .iter()
-                        .skip_while(|item| item.compare_key(start, block.as_slice()).is_lt());
+                    let mut items = block.iter();
+                    // The result only says whether the block has that exact key.
+                    items.seek(start);
+                    let items = items.skip(first).take(length);
                     let entries = items.map(|item| self.sequenced(item.materialize(block.as_slice())));
                     entries
                         .take_while(|entry| bounds.contains(&entry.key.user_key))
                         .map(Ok)
                         .collect()
                 }
-                Err(error) => vec![Err(error)],
+                Err(error) => vec![Err(in_file(&self.table.path, error))],
             }
         }))
     }
