@@ -65,6 +65,9 @@ impl Arguments {
         let mut verified = verify(bucket, inventory, scratch.path())
             .await
             .map_err(source::explain)?;
+        // Several snapshots can share a damaged object.
+        let mut seen = std::collections::BTreeSet::new();
+        verified.problems.retain(|problem| seen.insert(problem.clone()));
         verified.problems.extend(gaps(inventory));
         let (cluster, epoch) = (inventory.history.cluster.name(), inventory.history.epoch.to_string());
         let mut lines = vec![format!(
