@@ -17,6 +17,8 @@ from harness.ports import reserved_address
 
 T = TypeVar("T")
 
+# Release 0.3.0, which `cargo xtask releases` provides.
+LEVEL_3_BINARY = ROOT / "target/releases/aa32723/seachange"
 # The codes in crates/node/src/log_code.rs that a kill must not cause, and failures that have no code.
 FAULTS = re.compile(
     r"(data|log|snapshot)_damaged|rebuild_started|entry_failed|task_restarted|history_conflict|panicked"

@@ -1,16 +1,20 @@
 """Fills a small tmpfs, which exists only in the node's private mount namespace."""
 
 import json
+import shutil
 import sys
 import unittest
+from pathlib import Path
 
 from clock import Clock
 from harness import BINARY
 from harness.cluster import ROOT
 from model import COLLECTION, Model
-from node import Node, Rejected, Workspace
+from node import LEVEL_3_BINARY, Node, Rejected, Workspace
 
 MOUNT = 'mount -t tmpfs -o size=128m,mode=700 tmpfs "$0" && exec "$@"'
+# Runs the first binary until a line arrives on standard input, and then the second.
+UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
 # A request that uses the reserve must not exceed 64 KiB.
 DELETIONS_MAX = 500
@@ -21,10 +25,20 @@ class FullDisk(unittest.TestCase):
         self.workspace = self.enterContext(Workspace())
         self.node, self.clock = Node(self.workspace, "a", "--disk-reserve-bytes=32MiB"), Clock(self.workspace)
         self.node.data.mkdir()
-        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, self.node.data, BINARY]
-        self.node.start(command=command, variables=self.clock.variables)
-        self.node.until("level 4", lambda: self.node.status()["level"] >= 4)
+        self.start(4, BINARY)
         self.model, self.batches = Model(), 0
+
+    def start(self, level, *program):
+        """Starts the node on an empty disk."""
+        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, self.node.data, *program]
+        self.node.start(command=command, variables=self.clock.variables)
+        self.node.until(f"level {level}", lambda: self.node.status()["level"] >= level)
+        self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
+
+    def leave_free(self, mib):
+        with open(self.disk / "ballast", "ab") as ballast:
+            ballast.write(bytes(max(0, shutil.disk_usage(self.disk).free - (mib << 20))))
+        self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") <= mib << 20)
 
     def insert(self, size):
         """Writes a batch of new documents. Returns false if the disk is full."""
@@ -72,8 +86,7 @@ class FullDisk(unittest.TestCase):
     def overfill(self):
         """Fills the disk beyond the point at which ordinary timers stop."""
         self.fill(4096)
-        with open(f"/proc/{self.node.process.pid}/root{self.node.data}/ballast", "wb") as ballast:
-            ballast.write(bytes(12 << 20))
+        (self.disk / "ballast").write_bytes(bytes(12 << 20))
         metric = self.node.metric
         self.node.until("the shortage", lambda: metric("disk_reserved_bytes") - metric("disk_free_bytes") > 8 << 20)
 
@@ -125,3 +138,41 @@ class FullDisk(unittest.TestCase):
                 self.node.send("POST", commands, batch.encode(), "application/x-ndjson")
             self.assertEqual(rejected.exception.code, "disk_full")
         self.node.call("POST", f"{commands}/turn", "b")
+
+    def test_full_node_raises_its_level(self):
+        self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
+        for _ in range(32):
+            self.assertTrue(self.insert(4096))
+        self.leave_free(31)
+        self.node.process.stdin.write(b"\n")
+        self.node.process.stdin.flush()
+        self.node.until("support for level 4", lambda: self.node.call("GET", "/v1/level").get("next"))
+        self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") < 32 << 20)
+        self.node.call("POST", "/v1/level/raise", {})
+        # The remaining rows must fit twice, because the node has not copied them yet.
+        while len(self.model.rows) > DELETIONS_MAX:
+            self.model.delete(self.node, list(self.model.rows)[:DELETIONS_MAX])
+        self.await_writes()
+        self.model.check(self.node)
+
+    def load_without_snapshot(self, size):
+        """Writes more rows than a snapshot or a compaction can copy after another file has filled the disk."""
+        for _ in range(48):
+            self.assertTrue(self.insert(size))
+        self.node.verify()
+        self.leave_free(20)
+
+    def test_only_voter_retains_second_copy(self):
+        self.load_without_snapshot(4096)
+        self.node.until("the refusal", lambda: "the log is not purged" in self.node.log.read_text())
+        self.assertEqual(self.node.metric("snapshots_made_total"), 0)
+
+    def test_blocked_compaction_is_reported(self):
+        self.load_without_snapshot(512)
+        keys = list(self.model.rows)
+        for start in range(0, len(keys), 4 * DELETIONS_MAX):
+            self.model.delete(self.node, keys[start : start + 4 * DELETIONS_MAX : 4])
+        self.node.until("the finding", lambda: "no disk space for the compaction" in json.dumps(self.node.status()))
+        (self.disk / "ballast").unlink()
+        self.await_writes()
+        self.model.check(self.node)

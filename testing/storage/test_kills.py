@@ -3,12 +3,9 @@
 import re
 import unittest
 
-from harness.cluster import ROOT
-from node import Node, Workspace
+from node import LEVEL_3_BINARY, Node, Workspace
 from scenario import STRIDE, Scenario
 
-# Release 0.3.0, which `cargo xtask releases` provides.
-LEVEL_3_BINARY = ROOT / "target/releases/aa32723/seachange"
 TABLES, BLOBS = "state/tree/tables/*", "state/tree/blobs/*"
 # The number of runs that triggers a compaction (crates/store/src/state/tree/policy.rs).
 FAN_IN = 4

@@ -54,6 +54,7 @@ pub async fn run(
         }
         let (catalog, is_low) = (watch.catalog(), disk_space.is_low());
         let is_alone = catalog.voters.len() <= 1;
+        disk_space.record_blocked_work(blocked_work(&maintenance, &disk_space, is_alone));
         // Links cost nothing. But a member that downloads a large snapshot needs the log after it for longer.
         let is_cheap = !is_alone && snapshot_store.newest_files().is_some() && !maintenance.has_recipient();
         let cost_bytes = if is_cheap { 0 } else { snapshot_bytes };
@@ -134,6 +135,25 @@ fn has_wrong_kind(maintenance: &Maintenance, disk_space: &DiskSpace) -> bool {
     });
     has_space && snapshot_store.newest_files().is_some_and(|newest| !newest.list.is_copy)
         || snapshot_store.copy_blocks_compaction(budget)
+}
+
+/// Describes a missing copy of the state, or a compaction that would free space, if it does not fit on the disk.
+fn blocked_work(maintenance: &Maintenance, disk_space: &DiskSpace, is_alone: bool) -> Option<String> {
+    let is_shared = maintenance
+        .snapshot_store()
+        .newest_files()
+        .is_some_and(|newest| !newest.list.is_copy);
+    if is_alone && is_shared && !has_wrong_kind(maintenance, disk_space) {
+        return Some("a second copy of its rows, so it cannot repair damage to them".to_owned());
+    }
+    let usage = maintenance
+        .usage()
+        .filter(|usage| usage.reclaim == Reclaim::Starved && disk_space.is_low())?;
+    let missing = usage.working_bytes.saturating_sub(disk_space.snapshot_budget());
+    Some(format!(
+        "the compaction of its deleted rows, which needs about {} MiB more: delete more rows or other files",
+        missing.div_ceil(1 << 20).max(1)
+    ))
 }
 
 /// The delay after failed attempts, each of which may write as much as the disk allows.

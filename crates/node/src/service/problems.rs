@@ -22,11 +22,9 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(handle.vitals.problems(handle.metrics.clock.now()));
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.call_problems(summary));
-    if handle.disk_space.lacks_snapshot_space() {
+    if let Some(work) = handle.disk_space.blocked_work() {
         let name = catalog.node_name(handle.node);
-        problems.push(ProblemKind::SnapshotTooLarge.with(format!(
-            "node {name} has no disk space for a snapshot, so its log keeps growing"
-        )));
+        problems.push(ProblemKind::SnapshotTooLarge.with(format!("node {name} has no disk space for {work}")));
     }
     let restarts = TaskGroup::of(handle.leader.environment()).map(TaskGroup::restarts);
     for Restart { task, .. } in restarts.unwrap_or_default() {

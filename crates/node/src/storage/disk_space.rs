@@ -71,6 +71,8 @@ struct Shared {
     headroom: AtomicU64,
     full_member_applied: AtomicU64,
     lacks_snapshot_space: AtomicBool,
+    /// The maintenance that is waiting for space.
+    blocked_work: Mutex<Option<String>>,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
     quorum: Mutex<Option<(Space, String)>>,
     /// The free space below which this node, as a follower, rejects ordinary entries.
@@ -85,6 +87,7 @@ impl DiskSpace {
             reserve,
             free: AtomicU64::new(u64::MAX),
             quorum: Mutex::default(),
+            blocked_work: Mutex::default(),
             headroom: AtomicU64::new(0),
             full_member_applied: AtomicU64::new(u64::MAX),
             lacks_snapshot_space: AtomicBool::new(false),
@@ -133,9 +136,15 @@ impl DiskSpace {
             .store(!is_created && bytes > self.snapshot_budget(), Ordering::Relaxed);
     }
 
-    /// Returns whether the last snapshot did not fit, although the node still accepts writes.
-    pub fn lacks_snapshot_space(&self) -> bool {
-        self.0.lacks_snapshot_space.load(Ordering::Relaxed) && !self.is_low()
+    pub fn record_blocked_work(&self, work: Option<String>) {
+        *self.0.blocked_work.lock() = work;
+    }
+
+    /// Describes the maintenance for which the disk has no space, if there is any.
+    pub fn blocked_work(&self) -> Option<String> {
+        let log_grows = self.0.lacks_snapshot_space.load(Ordering::Relaxed) && !self.is_low();
+        let work = self.0.blocked_work.lock().clone();
+        work.or_else(|| log_grows.then(|| "a snapshot, so its log keeps growing".to_owned()))
     }
 
     /// Returns whether the free space is below the reserve.
@@ -168,8 +177,8 @@ impl DiskSpace {
         match purpose {
             Purpose::Normal if free < reserve => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
-                     and writes resume automatically; until then you can still delete data, abort or revert a change, or trim a \
-                     stream"
+                     and writes resume automatically; until then you can still abort or revert a change, trim a \
+                     stream or, from level 4, delete rows"
             ))),
             Purpose::MayUseReserve if free < self.hard_minimum() => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, but even a request that frees space or ends a \
@@ -185,6 +194,10 @@ impl DiskSpace {
         let purpose = match body.bare() {
             // A timer may delete rows, and a client needs a session to do so.
             Body::RunTimers(_) | Body::OpenSession if self.is_in_first_quarter() => Purpose::MayUseReserve,
+            // Only from this level do deletions free space. The conversion writes about one checkpoint.
+            Body::RaiseLevel(super::FILE_SNAPSHOT_LEVEL) if self.is_low() && self.free() >= self.0.reserve / 2 => {
+                Purpose::MayUseReserve
+            }
             _ => Purpose::of(body, bytes),
         };
         self.check(purpose).map(|()| purpose)
@@ -204,7 +217,7 @@ impl DiskSpace {
             ))),
             (Some((_, names)), Purpose::Normal) => Err(SubmitError::DiskFull(format!(
                 "no quorum has more disk space than its reserve: free some on {names}, and writes resume automatically; \
-                 until then you can still delete data, abort or revert a change, or trim a stream"
+                 until then you can still abort or revert a change, trim a stream or, from level 4, delete rows"
             ))),
             (Some(_), Purpose::MayUseReserve) | (None, _) => Ok(()),
         }
@@ -384,7 +397,7 @@ mod tests {
         disk_space.record(2000);
         for (is_created, bytes, is_reported) in [(false, 1600, true), (true, 1600, false), (false, 1400, false)] {
             disk_space.record_snapshot(is_created, bytes);
-            assert_eq!(disk_space.lacks_snapshot_space(), is_reported);
+            assert_eq!(disk_space.blocked_work().is_some(), is_reported);
         }
     }
 

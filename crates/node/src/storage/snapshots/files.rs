@@ -190,7 +190,8 @@ impl SnapshotStore {
         }
         let blocks_compaction = self.copy_blocks_compaction(self.budget());
         if blocks_compaction || needed > self.budget() {
-            let has_copy = self.newest_files().is_none_or(|newest| newest.list.is_copy) && self.newest().is_some();
+            // Before the first snapshot, the log is the second copy.
+            let has_copy = self.newest_files().is_none_or(|newest| newest.list.is_copy);
             if has_copy && !blocks_compaction && total > self.budget().saturating_add(self.created_bytes()) {
                 let reason = format!(
                     "the copy of the state needs {needed} bytes, but only {} are not reserved",
