@@ -143,6 +143,7 @@ class FullDisk(unittest.TestCase):
         self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
         for _ in range(32):
             self.assertTrue(self.insert(4096))
+        self.node.verify()
         self.leave_free(31)
         self.node.process.stdin.write(b"\n")
         self.node.process.stdin.flush()
