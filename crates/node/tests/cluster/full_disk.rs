@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use environment::{Disk, Entry, File, FileLock, timeout};
 use machine::{Body, Catalog, ChangeStep, Consistency, Decision, Request, Stage, Step, SubmitError};
-use node::limits::DISK_START_BYTES_MIN;
+use node::limits::{DISK_START_BYTES_MIN, LOG_KEEP_BYTES_MIN};
 
 use crate::simulation::simulate;
 use crate::snapshots::{eager, purged};
@@ -244,6 +244,21 @@ fn full_follower_defers_snapshot_download() {
             }
         });
         assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
+        // The leader retains a short backlog, so only a long one requires a snapshot.
+        assert!(a.node.log().purged().unwrap_or_default().0 <= c.cluster.status().last);
+        let padded = Request {
+            caller: None,
+            idempotency_key: None,
+            application: "adder".into(),
+            command: "add".into(),
+            version: 1,
+            payload: vec![b'0'; LOG_KEEP_BYTES_MIN as usize / 32].into(),
+        };
+        for _ in 0..=32 {
+            world
+                .at_leader(&[&a, &b], async |member| member.cluster.submit(padded.clone()).await)
+                .await;
+        }
         for member in [&a, &b] {
             purged(&world, member, c.cluster.status().last).await;
         }
