@@ -31,7 +31,11 @@ pub fn evaluate(observations: &Observations) -> HealthReport {
     let overview = overview::of(observations);
     let metrics = performance::measure(observations);
     let mut findings = rules::problems(observations, &overview, &metrics);
-    findings.extend(metrics.iter().flat_map(performance::findings));
+    for (member, observed) in metrics.iter().zip(&observations.members) {
+        let scrape = observed.metrics.as_ref();
+        let reserved_bytes = scrape.and_then(|scrape| scrape.value("seachange_disk_reserved_bytes", &[]));
+        findings.extend(performance::findings(member, reserved_bytes));
+    }
     findings.extend(backup::findings(&overview));
     findings.extend(rules::member_notices(observations));
     findings.extend(rules::notices(&overview));

@@ -67,7 +67,6 @@ fn own_metrics(
         apply_stood_seconds: is_stalled.then_some(interval.as_secs_f64()),
         disk_free_bytes: value("seachange_disk_free_bytes"),
         disk_total_bytes: value("seachange_disk_total_bytes"),
-        disk_reserved_bytes: value("seachange_disk_reserved_bytes"),
         clock_off_seconds: value("seachange_clock_off_seconds"),
         log_ahead_ms: status.map_or(0, |status| status.log_ahead_ms),
         elections: status.map_or(0, |status| status.elections),
@@ -94,8 +93,8 @@ fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, 
 type Diagnosis = (HealthCode, String);
 
 /// Returns the one cause that best explains a member's symptoms. If there is no such cause, returns a notice for each
-/// high latency.
-pub(super) fn findings(member: &MemberMetrics) -> Vec<HealthFinding> {
+/// high latency. `reserved_bytes` is the free space below which the member rejects writes.
+pub(super) fn findings(member: &MemberMetrics, reserved_bytes: Option<f64>) -> Vec<HealthFinding> {
     // An unreachable or parked member is already reported by the status rules, and that condition explains its
     // measurements.
     let diagnoses = if !member.answers {
@@ -106,8 +105,8 @@ pub(super) fn findings(member: &MemberMetrics) -> Vec<HealthFinding> {
     } else if member.parked.is_some() {
         Vec::new()
     } else {
-        let mut causes = [disk_space, fsync, apply, network].into_iter();
-        let cause = causes.find_map(|rule| rule(member));
+        let mut causes = [fsync, apply, network].into_iter();
+        let cause = disk_space(member, reserved_bytes).or_else(|| causes.find_map(|rule| rule(member)));
         cause.map_or_else(|| high_latencies(member), |cause| vec![cause])
     };
     let (node, name) = (member.node, &member.name);
@@ -117,10 +116,10 @@ pub(super) fn findings(member: &MemberMetrics) -> Vec<HealthFinding> {
         .collect()
 }
 
-fn disk_space(member: &MemberMetrics) -> Option<Diagnosis> {
+fn disk_space(member: &MemberMetrics, reserved_bytes: Option<f64>) -> Option<Diagnosis> {
     let (free, total) = (member.disk_free_bytes?, member.disk_total_bytes?);
     // The space for a compaction can be a large part of the disk. Below it, the finding is `disk_full`.
-    if let Some(reserved) = member.disk_reserved_bytes
+    if let Some(reserved) = reserved_bytes
         && (reserved..reserved + (total * DISK_FREE_MIN).min(reserved)).contains(&free)
     {
         let condition = format!(

@@ -307,13 +307,20 @@ fn p99(seconds: f64) -> Option<Latency> {
 }
 
 fn diagnose(change: impl FnOnce(&mut MemberMetrics)) -> Vec<HealthCode> {
+    diagnose_with_reserve(None, change)
+}
+
+fn diagnose_with_reserve(reserved: Option<f64>, change: impl FnOnce(&mut MemberMetrics)) -> Vec<HealthCode> {
     let mut member = MemberMetrics {
         answers: true,
         disk_total_bytes: Some(1.0),
         ..MemberMetrics::default()
     };
     change(&mut member);
-    performance::findings(&member).iter().map(|it| it.code).collect()
+    performance::findings(&member, reserved)
+        .iter()
+        .map(|it| it.code)
+        .collect()
 }
 
 #[test]
@@ -336,7 +343,7 @@ fn performance_thresholds_are_exclusive() {
 
 #[test]
 fn low_space_counts_compaction_headroom() {
-    let with_free = |free| diagnose(|it| (it.disk_free_bytes, it.disk_reserved_bytes) = (Some(free), Some(0.4)));
+    let with_free = |free| diagnose_with_reserve(Some(0.4), |it| it.disk_free_bytes = Some(free));
     assert_eq!((with_free(0.45), with_free(0.55)), (vec![DiskSpaceLow], vec![]));
 }
 

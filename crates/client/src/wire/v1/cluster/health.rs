@@ -324,9 +324,6 @@ pub struct MemberMetrics {
     pub disk_free_bytes: Option<f64>,
     /// The size of the disk.
     pub disk_total_bytes: Option<f64>,
-    /// The free space below which the member rejects writes.
-    #[serde(skip)]
-    pub(crate) disk_reserved_bytes: Option<f64>,
     /// The offset of the member's clock from the clocks of most voters.
     pub clock_off_seconds: Option<f64>,
     /// The number of elections that the member observed in the last ten minutes.
