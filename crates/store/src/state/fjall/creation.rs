@@ -1,5 +1,6 @@
 //! Repeats an interrupted creation of a store. fjall's creation is not atomic, and its remains look like damage.
 
+use std::io::Read;
 use std::path::Path;
 use std::{fs, io};
 
@@ -20,7 +21,9 @@ pub(super) fn open_or_create<T>(directory: &Path, open: impl Fn() -> Result<T, E
         return open();
     }
     let opened = match open() {
-        Err(Error::Damaged { .. }) => clear(directory).map_err(failed).and_then(|()| open())?,
+        Err(Error::Damaged { .. }) if !has_writes(directory).map_err(failed)? => {
+            clear(directory).map_err(failed).and_then(|()| open())?
+        }
         opened => opened?,
     };
     fs::remove_file(directory.join(MARKER))
@@ -37,6 +40,23 @@ fn mark_if_new(directory: &Path) -> io::Result<bool> {
         RealDisk.sync_dir(directory)?;
     }
     directory.join(MARKER).try_exists()
+}
+
+/// Returns whether a journal or a table has data. An earlier release may have used the store without removing the marker.
+fn has_writes(directory: &Path) -> io::Result<bool> {
+    for entry in RealDisk.list(directory)? {
+        if entry.path.extension().is_some_and(|extension| extension == "jnl") {
+            // A new journal is preallocated with zeros.
+            let mut start = Vec::new();
+            fs::File::open(&entry.path)?.take(64 << 10).read_to_end(&mut start)?;
+            if !entry.path.ends_with("0.jnl") || start.iter().any(|byte| *byte != 0) {
+                return Ok(true);
+            }
+        }
+    }
+    // Keyspace 0 has only fjall's metadata.
+    let tables = directory.join("keyspaces/1/tables");
+    Ok(tables.try_exists()? && !RealDisk.list(&tables)?.is_empty())
 }
 
 fn clear(directory: &Path) -> io::Result<()> {
@@ -57,6 +77,17 @@ fn clear(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::state::{DiskOptions, FjallBackend};
+
+    #[test]
+    fn stale_marker_does_not_clear_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || FjallBackend::open(directory.path(), DiskOptions::default()).map(drop);
+        open().unwrap();
+        for name in [MARKER, "version"] {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
+        assert!(matches!(open(), Err(Error::Damaged { .. })));
+    }
 
     #[test]
     fn interrupted_creation_is_repeated() {
