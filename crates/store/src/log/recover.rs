@@ -125,7 +125,7 @@ fn split_unused(
         // zeros hide frames that are still on the disk.
         disk.open(&path).map_err(Error::disk(&path))?.forget_copy();
         let (_, bytes) = read(disk, &path)?;
-        let used = bytes.iter().any(|byte| *byte != 0);
+        let used = !segment::is_blank(&bytes);
         if used {
             match Header::decode(&bytes, &path, identity, sequence) {
                 Ok(_) => break,

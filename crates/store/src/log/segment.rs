@@ -175,7 +175,7 @@ pub(super) fn scan_last(bytes: &[u8], salt: u32) -> Result<Scan, Damage> {
                 frames.push((at as u32, frame));
                 at += frame_bytes(frame.payload_bytes as usize);
             }
-            Decoded::End if bytes[at..].iter().all(|byte| *byte == 0) => break None,
+            Decoded::End if is_blank(&bytes[at..]) => break None,
             Decoded::End => break Some("zeros where a record should begin"),
             Decoded::Bad(detail) => break Some(detail),
         }
@@ -211,6 +211,12 @@ pub(super) fn durable_beyond(bytes: &[u8], salt: u32, at: usize) -> bool {
         offset += ALIGNMENT;
     }
     false
+}
+
+/// Returns whether all bytes are zero. Comparing slices is many times faster than testing each byte of a preallocated segment.
+pub(super) fn is_blank(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
 }
 
 #[cfg(test)]
