@@ -15,10 +15,10 @@ const COMPONENTS: [&str; 8] = [
 const LIBRARIES: &str = "openraft=warn,openraft::core::raft_core=error,openraft::replication=error,\
                          openraft::engine::handler::replication_handler=error,fjall=warn,lsm_tree=warn";
 
-/// Filter directives for the modules of the Raft library that log an error for each call in progress when its core stops,
-/// even at a clean shutdown. If the core fails, it logs the cause itself, and the node exits with it.
-const STOPPED_CORE: &str =
-    "openraft::core::heartbeat=off,openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
+/// Filter directives for the modules that log an error when Raft stops or a compaction is cancelled, even at a clean
+/// shutdown. After a real failure, the node exits with the cause.
+const CANCELLATIONS: &str = "openraft::core::heartbeat=off,openraft::raft::raft_inner=off,\
+                             openraft::raft::stream_append=off,lsm_tree::compaction::worker=off";
 
 /// A parsed log filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl LogLevels {
             None => vec!["info".to_owned(), LIBRARIES.to_owned()],
         };
         if all != Some("off") && !first.is_empty() {
-            first.push(STOPPED_CORE.to_owned());
+            first.push(CANCELLATIONS.to_owned());
         }
         first.append(&mut directives);
         LogLevels {
@@ -101,7 +101,7 @@ mod tests {
         let read = LogLevels::read(text);
         let abridged = read
             .directives
-            .replace(&format!("{LIBRARIES},{STOPPED_CORE}"), "LIBRARIES");
+            .replace(&format!("{LIBRARIES},{CANCELLATIONS}"), "LIBRARIES");
         assert_eq!(abridged, directives, "{text}");
         assert_eq!(read.unknown, unknown, "{text}");
         let filter = tracing_subscriber::EnvFilter::builder().parse(&read.directives);
@@ -113,7 +113,7 @@ mod tests {
         check("", "info,LIBRARIES", &[]);
         check("info", "info,LIBRARIES", &[]);
         check("warning", "warn,LIBRARIES", &[]);
-        check("ERROR", &format!("error,{STOPPED_CORE}"), &[]);
+        check("ERROR", &format!("error,{CANCELLATIONS}"), &[]);
         check("off", "off", &[]);
         check("loud", "info,LIBRARIES", &["loud"]);
         check("info, node=verbose", "info,LIBRARIES,node=debug", &[]);
