@@ -98,6 +98,31 @@ fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_
         lifecycle.data().join("snapshots"),
     ];
     // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
-    let peak = usage.stored_bytes * (1 + u64::from(is_alone)) + usage.working_bytes;
-    peak.saturating_sub(disk_usage(&directories))
+    peak_bytes(usage, is_alone).saturating_sub(disk_usage(&directories))
+}
+
+/// Returns the most space that the state and its snapshots need at once.
+fn peak_bytes(usage: Usage, is_alone: bool) -> u64 {
+    if !is_alone {
+        return usage.stored_bytes + usage.working_bytes;
+    }
+    // A compaction rewrites large rows a few files at a time, but their new copy must be complete before the old one is deleted.
+    let copy_bytes = usage.live_bytes.unwrap_or_default().min(usage.stored_bytes);
+    2 * usage.stored_bytes + usage.working_bytes.max(copy_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_voter_has_space_for_new_copy() {
+        let usage = Usage {
+            live_bytes: Some(900),
+            stored_bytes: 1000,
+            reclaim: Reclaim::NotDue,
+            working_bytes: 128,
+        };
+        assert_eq!([peak_bytes(usage, false), peak_bytes(usage, true)], [1128, 2900]);
+    }
 }
