@@ -53,3 +53,16 @@ class HungReads(unittest.TestCase):
         self.assertEqual(voters(), {"a", "c"})
         self.flag.unlink()
         unverified.until("the promotion", lambda: "b" in voters())
+
+    def test_promotion_repeats_row_check(self):
+        model, learner = Model(), Node(self.workspace, "b")
+        model.churn(self.node)
+        learner.start(f"--join={self.node.peer}", "--learner")
+        model.check(learner)
+        learner.await_conversion()
+        scans = 'scans_total{result="ok"}'
+        learner.start()
+        learner.await_scrub()
+        before = learner.metric(scans)
+        self.workspace.run("members", "promote", "b", "--allow-degraded", f"--at={self.node.http}")
+        learner.until("another check", lambda: learner.metric(scans) > before)

@@ -107,7 +107,9 @@ impl Vitals {
         let (running, previous) = self.applied_state.activity.checkpoint_times(now);
         let has_log = self.maintenance.lifecycle().votes_from().is_none() && !self.maintenance.is_fetching();
         let has_installed = self.maintenance.lifecycle().metadata().generation > 0;
-        let is_unverified = self.maintenance.is_fetching() || has_installed && self.maintenance.has_unverified_files();
+        let is_unverified = self.maintenance.needs_promotion_check()
+            || self.maintenance.is_fetching()
+            || has_installed && self.maintenance.has_unverified_files();
         // Another follower may already have completed the quorum. The caller cannot serve reads without those entries.
         let lacks_tail =
             matched.is_some_and(|matched| (1..=IN_FLIGHT_BYTES_MAX).contains(&self.log.bytes_after(matched)));

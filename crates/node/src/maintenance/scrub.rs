@@ -14,7 +14,7 @@ use crate::storage::snapshots::StorageProblem;
 
 /// The interval at which a scrub also compares the rows of a state that has file checksums with the digest.
 const ROWS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The interval between attempts to verify a converted or received state.
+/// The interval between attempts to verify a converted or received state, or that of a future voter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Scrubs all data on disk at startup, and then periodically.
@@ -22,9 +22,10 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
     // A new node has nothing to verify before its first entry.
     watch.state.applied.reach(Index(1)).await;
     let mut rows_due_at = watch.now();
+    let is_awaited = || maintenance.delays_promotion() || maintenance.has_unverified_files();
     loop {
-        let was_unverified = maintenance.has_unverified_files();
-        let depth = if was_unverified || watch.now() >= rows_due_at {
+        let mut retry_after = Duration::ZERO;
+        let depth = if is_awaited() || watch.now() >= rows_due_at {
             Depth::Rows
         } else {
             Depth::Files
@@ -38,12 +39,15 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
                 info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }
             Err(StorageProblem::Failed(reason)) if reason == STOPPING && watch.is_stopping() => return,
-            Err(error) => warn!(%error, "integrity check of the data on disk failed"),
+            Err(error) => {
+                retry_after = RETRY_INTERVAL;
+                warn!(%error, "integrity check of the data on disk failed");
+            }
         }
         let scanned = watch.now();
         // Reread the interval each time, because the setting may change.
         while watch.now() - scanned < scan_interval(&watch.catalog(), configured_interval) {
-            if maintenance.has_unverified_files() && (!was_unverified || watch.now() - scanned >= RETRY_INTERVAL) {
+            if is_awaited() && watch.now() - scanned >= retry_after {
                 break;
             }
             if !watch.pause(MAINTENANCE_INTERVAL).await {

@@ -31,7 +31,7 @@ struct Observations {
     ended: Option<(Instant, Index, Index)>,
     rates: BTreeMap<NodeId, CatchUpRate>,
     copies: BTreeMap<NodeId, SnapshotTransfer>,
-    /// The members that have yet to compare the rows of a received snapshot with its digest.
+    /// The members that have yet to compare their rows with the digest before a promotion.
     unverified: BTreeSet<NodeId>,
 }
 

@@ -73,6 +73,8 @@ struct Shared {
     fetching: AtomicBool,
     /// Whether the rows of a converted or received state have been verified since the node started.
     has_verified_files: AtomicBool,
+    /// Whether the node has been a permanent learner since it last verified its rows for a promotion.
+    needs_promotion_check: AtomicBool,
     backend: Weak<dyn Backend>,
     terms: TermHistory,
     /// Held while a snapshot is provided for a download, so that a retry waits for the creation that is already running.
@@ -130,6 +132,7 @@ impl Maintenance {
             environment: peers.environment().clone(),
             backend: Arc::downgrade(backend),
             has_verified_files: AtomicBool::new(false),
+            needs_promotion_check: AtomicBool::new(false),
             cluster: peers.cluster(),
             node: peers.node(),
             snapshot_store: retained.snapshot_store().clone(),
@@ -168,6 +171,32 @@ impl Maintenance {
     /// Returns whether the state consists of files whose rows this process has not compared with the digest.
     pub(crate) fn has_unverified_files(&self) -> bool {
         !self.0.has_verified_files.load(Ordering::Relaxed) && self.usage().is_some()
+    }
+
+    /// Returns whether the node must verify the rows of its files before it may become a voter.
+    pub(crate) fn needs_promotion_check(&self) -> bool {
+        let needed = &self.0.needs_promotion_check;
+        if self.is_permanent_learner() {
+            needed.store(true, Ordering::Relaxed);
+        }
+        needed.load(Ordering::Relaxed) && self.usage().is_some()
+    }
+
+    /// Returns whether a promotion is waiting for that check.
+    pub(crate) fn delays_promotion(&self) -> bool {
+        self.needs_promotion_check() && !self.is_permanent_learner()
+    }
+
+    /// Returns whether the node is a learner that is neither due to become a voter nor replaces a member.
+    fn is_permanent_learner(&self) -> bool {
+        let (catalog, node) = (self.0.applied_state.catalog(), self.0.node);
+        let is_planned = catalog
+            .members_change()
+            .is_some_and(|(_, _, roster)| roster.after.contains(&node));
+        catalog.member_attributes(node).learner
+            && !is_planned
+            && !catalog.voters.contains(&node)
+            && catalog.members_with_same_name(node).count() <= 1
     }
 
     /// Lets an idle applier write a checkpoint that has become due.
@@ -334,7 +363,11 @@ impl Maintenance {
 
     async fn scan_all(&self, depth: Depth) -> Result<Scanned, StorageProblem> {
         let verifies_files = depth == Depth::Rows && self.usage().is_some();
+        let precedes_promotion = verifies_files && self.delays_promotion();
         let scanned = self.ask_applier(|done| ApplierMessage::Scan(depth, done)).await?;
+        self.0
+            .needs_promotion_check
+            .fetch_and(!precedes_promotion, Ordering::Relaxed);
         self.0.has_verified_files.fetch_or(verifies_files, Ordering::Relaxed);
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
