@@ -90,9 +90,10 @@ impl Handle {
             return;
         };
         let events = self.events.clone();
-        self.readers.try_out(requests.to_vec(), move |frees_space| {
-            for submission in submissions {
-                if frees_space {
+        self.readers.try_out(requests.to_vec(), move |credit| {
+            for mut submission in submissions {
+                if credit.is_some() {
+                    submission.credit.clone_from(&credit);
                     // If the driver has stopped, the client learns that from the dropped submission.
                     events.send(Event::Submit(submission)).ok();
                 } else {

@@ -1,10 +1,12 @@
 //! The driver, a loop that batches client requests into entries and proposes them.
 //!
-//! Batching provides the throughput. All requests that arrived since the previous proposal go into one entry, and a new
-//! entry is proposed whenever fewer than `ENTRIES_IN_FLIGHT_MAX` are in flight.
+//! Batching provides the throughput. All requests that arrived since the previous proposal go into one entry.
+
+mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use environment::Environment;
 use environment::channel::{mpsc, oneshot};
@@ -12,7 +14,8 @@ use machine::log::codec::Codec;
 use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
 use tracing::{Instrument, Span, debug, debug_span};
 
-use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_MAX};
+use self::window::Window;
+use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_MAX};
 use crate::metrics::Metrics;
 use crate::metrics::debug_log::{COMMAND, VariantName};
 use crate::raft::{Applied, Group, GroupError, Proposal};
@@ -26,7 +29,7 @@ pub enum Event {
     /// A control entry to propose.
     Propose(Box<Body>, oneshot::Sender<Result<Decision, SubmitError>>),
     /// An in-flight entry has completed.
-    Settled,
+    Settled { commands: usize, latency: Duration },
     /// The node is stopping.
     Stop,
 }
@@ -47,9 +50,16 @@ pub struct Submission {
     leader_term: LeaderTerm,
     replies: oneshot::Sender<Result<Vec<Reply>, SubmitError>>,
     _permit: AdmissionPermit,
+    /// Held until the reply, if a full node has accepted the requests.
+    pub(crate) credit: Option<super::reads::trials::Credit>,
 }
 
 impl Submission {
+    /// Returns the number of requests and their size in bytes.
+    fn size(&self) -> (usize, usize) {
+        (self.requests.count(), self.requests.bytes())
+    }
+
     pub(crate) fn reject(self, error: SubmitError) {
         // The client may have stopped waiting.
         self.replies.send(Err(error)).ok();
@@ -126,6 +136,7 @@ impl Admission {
             leader_term,
             replies,
             _permit: permit,
+            credit: None,
         };
         Ok((submission, wait))
     }
@@ -138,7 +149,7 @@ pub struct Driver {
     events: mpsc::UnboundedReceiver<Event>,
     event_sender: mpsc::UnboundedSender<Event>,
     waiting: Vec<Submission>,
-    in_flight: usize,
+    window: Window,
     /// Number of proposals so far. It identifies a proposal in log events until its index is known.
     proposals: u64,
     stopped: bool,
@@ -163,7 +174,7 @@ impl Driver {
             events,
             event_sender: event_sender.clone(),
             waiting: Vec::new(),
-            in_flight: 0,
+            window: Window::default(),
             proposals: 0,
             stopped: false,
             clocks,
@@ -186,7 +197,7 @@ impl Driver {
             if self.stopped {
                 return;
             }
-            while self.in_flight < ENTRIES_IN_FLIGHT_MAX && !self.waiting.is_empty() {
+            while self.window.admits(self.waiting.iter().map(Submission::size)) {
                 self.propose_waiting().await;
             }
         }
@@ -196,9 +207,9 @@ impl Driver {
         match event {
             Event::Submit(submission) => self.waiting.push(submission),
             Event::Propose(body, decision) => self.propose_control(*body, decision).await,
-            Event::Settled => {
-                self.in_flight = self.in_flight.saturating_sub(1);
-                self.metrics.driver.in_flight.set(self.in_flight as u64);
+            Event::Settled { commands, latency } => {
+                self.window.settle(commands, latency);
+                self.metrics.driver.in_flight.set(self.window.entries as u64);
             }
             Event::Stop => self.stopped = true,
         }
@@ -212,8 +223,7 @@ impl Driver {
             .waiting
             .iter()
             .take_while(|submission| submission.leader_term == leader_term);
-        let count =
-            how_many_fit(same_term.map(|submission| (submission.requests.count(), submission.requests.bytes())));
+        let count = how_many_fit(same_term.map(Submission::size));
         let rest = self.waiting.split_off(count.min(self.waiting.len()));
         let now = std::mem::replace(&mut self.waiting, rest);
         let packed = self.metrics.clock.now();
@@ -232,15 +242,16 @@ impl Driver {
         };
         match proposed {
             Ok(proposal) => {
-                self.in_flight += 1;
-                self.metrics.driver.in_flight.set(self.in_flight as u64);
+                self.window.add(commands);
+                self.metrics.driver.in_flight.set(self.window.entries as u64);
                 let (group, settled, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
                 let replies = async move {
                     let waiting = now
                         .into_iter()
                         .map(|waiting| (waiting.requests.count(), waiting.replies));
                     super::replies::deliver(proposal, waiting, &group, &metrics, packed).await;
-                    settled.send(Event::Settled).ok();
+                    let latency = metrics.clock.now() - packed;
+                    settled.send(Event::Settled { commands, latency }).ok();
                 };
                 self.environment.spawn_essential("replies", replies.instrument(span));
             }

@@ -5,7 +5,7 @@ mod inspect;
 mod journal;
 mod topics;
 mod transactions;
-mod trials;
+pub(crate) mod trials;
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -115,6 +115,7 @@ impl Readers {
                     converter: registry.host(),
                     streams: tier.streams().clone(),
                     missed: Cell::default(),
+                    credits: Default::default(),
                     lifecycle: lifecycle.clone(),
                 };
                 environment.spawn_permanent_worker("reader", reader.run(jobs));
@@ -296,6 +297,7 @@ struct Reader {
     streams: StreamReader,
     /// The offloaded block for lack of which the current read has failed.
     missed: Cell<Option<BlockRef>>,
+    credits: trials::Credits,
     lifecycle: Lifecycle,
 }
 
