@@ -146,9 +146,11 @@ fn blocked_work(maintenance: &Maintenance, disk_space: &DiskSpace, is_alone: boo
     if is_alone && is_shared && !has_wrong_kind(maintenance, disk_space) {
         return Some("a second copy of its rows, so it cannot repair damage to them".to_owned());
     }
-    let usage = maintenance
-        .usage()
-        .filter(|usage| usage.reclaim == Reclaim::Starved && disk_space.is_low())?;
+    let usage = maintenance.usage().filter(|_| disk_space.is_low())?;
+    if usage.reclaim != Reclaim::Starved {
+        let lacks_copy = is_alone && disk_space.lacks_snapshot_space();
+        return lacks_copy.then(|| "a second copy of its rows, so it cannot purge its log".to_owned());
+    }
     let missing = usage.working_bytes.saturating_sub(disk_space.snapshot_budget());
     Some(format!(
         "the compaction of its deleted rows, which needs about {} MiB more: delete more rows or other files",

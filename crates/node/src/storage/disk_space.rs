@@ -136,13 +136,17 @@ impl DiskSpace {
             .store(!is_created && bytes > self.snapshot_budget(), Ordering::Relaxed);
     }
 
+    pub fn lacks_snapshot_space(&self) -> bool {
+        self.0.lacks_snapshot_space.load(Ordering::Relaxed)
+    }
+
     pub fn record_blocked_work(&self, work: Option<String>) {
         *self.0.blocked_work.lock() = work;
     }
 
     /// Describes the maintenance for which the disk has no space, if there is any.
     pub fn blocked_work(&self) -> Option<String> {
-        let log_grows = self.0.lacks_snapshot_space.load(Ordering::Relaxed) && !self.is_low();
+        let log_grows = self.lacks_snapshot_space() && !self.is_low();
         let work = self.0.blocked_work.lock().clone();
         work.or_else(|| log_grows.then(|| "a snapshot, so its log keeps growing".to_owned()))
     }
