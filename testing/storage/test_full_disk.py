@@ -4,6 +4,7 @@ import json
 import shutil
 import sys
 import unittest
+from functools import partial
 from pathlib import Path
 
 from clock import Clock
@@ -12,7 +13,7 @@ from harness.cluster import ROOT
 from model import COLLECTION, Model
 from node import LEVEL_3_BINARY, Node, Rejected, Workspace
 
-MOUNT = 'mount -t tmpfs -o size=128m,mode=700 tmpfs "$0" && exec "$@"'
+MOUNT = 'mount -t tmpfs -o size={}m,mode=700 tmpfs "$0" && exec "$@"'
 # Runs the first binary until a line arrives on standard input, and then the second.
 UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
@@ -28,9 +29,9 @@ class FullDisk(unittest.TestCase):
         self.start(4, BINARY)
         self.model, self.batches = Model(), 0
 
-    def start(self, level, *program):
+    def start(self, level, *program, mib=128):
         """Starts the node on an empty disk."""
-        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, self.node.data, *program]
+        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT.format(mib), self.node.data, *program]
         self.node.start(command=command, variables=self.clock.variables)
         self.node.until(f"level {level}", lambda: self.node.status()["level"] >= level)
         self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
@@ -43,8 +44,11 @@ class FullDisk(unittest.TestCase):
     def insert(self, size):
         """Writes a batch of new documents. Returns false if the disk is full."""
         self.batches += 1
+        return self.put((f"{self.batches:05}-{row}" for row in range(BATCH_BYTES // size)), size)
+
+    def put(self, keys, size):
         try:
-            self.model.put(self.node, (f"{self.batches:05}-{row}" for row in range(BATCH_BYTES // size)), size)
+            self.model.put(self.node, keys, size)
         except Rejected as error:
             if error.code != "disk_full":
                 raise
@@ -82,6 +86,20 @@ class FullDisk(unittest.TestCase):
 
     def test_deleting_large_documents_resumes_writes(self):
         self.check(4096)
+
+    def test_writes_resume_on_tiny_disk(self):
+        self.start(4, BINARY, mib=88)
+        self.check(4096)
+
+    def test_overwrites_never_keep_disk_full(self):
+        # The rows exceed the space in which a compaction relocates them, and no file becomes entirely stale.
+        self.start(4, BINARY, mib=1100)
+        keys = [str(number) for number in range(4800)]
+        keys += keys[::2]
+        for start in range(0, len(keys), 8):
+            self.node.until("disk space", partial(self.put, keys[start : start + 8], 64 << 10), interval=0.5)
+        self.node.verify()
+        self.assertNotIn("no space for a copy", self.node.log.read_text())
 
     def overfill(self):
         """Fills the disk beyond the point at which ordinary timers stop."""
@@ -167,6 +185,7 @@ class FullDisk(unittest.TestCase):
         self.load_without_snapshot(4096)
         self.node.until("the refusal", lambda: "the log is not purged" in self.node.log.read_text())
         self.assertEqual(self.node.metric("snapshots_made_total"), 0)
+        self.node.until("the finding", lambda: "a second copy" in json.dumps(self.node.status()))
 
     def test_blocked_compaction_is_reported(self):
         self.load_without_snapshot(512)
