@@ -30,3 +30,8 @@ ssize_t pread64(int fd, void *data, size_t size, off64_t at) {
     hang(fd);
     return ((__typeof__(pread64) *)dlsym(RTLD_NEXT, "pread64"))(fd, data, size, at);
 }
+
+ssize_t read(int fd, void *data, size_t size) {
+    hang(fd);
+    return ((__typeof__(read) *)dlsym(RTLD_NEXT, "read"))(fd, data, size);
+}

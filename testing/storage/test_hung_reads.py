@@ -1,6 +1,7 @@
 """Blocks the background reads of the state's files."""
 
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.cluster import ROOT
 from model import Model
@@ -18,12 +19,17 @@ class HungReads(unittest.TestCase):
         library = self.workspace.compile("hung_reads.c")
         return {"LD_PRELOAD": library, "HANG_THREAD": thread, "HANG_WHILE": str(self.flag)}
 
+    def voters(self):
+        return {member["name"] for member in self.node.status()["members"] if member["voter"]}
+
     def findings(self):
         return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
 
     def test_hung_deferred_read_is_reported(self):
         self.workspace.run("app", "install", str(ROOT / "apps/resources-1"), f"--at={self.node.http}")
-        blind_write = ("POST", "/v1/apps/resources/commands/import", [{"id": "a", "kind": "b"}])
+        # The rows span several blocks, because a file's last block stays in memory.
+        rows = [{"id": str(number), "kind": "b" * 500} for number in range(20)]
+        blind_write = ("POST", "/v1/apps/resources/commands/import", rows)
         self.node.call(*blind_write)
         self.node.verify()
         self.node.start(variables=self.hanging("digest"))
@@ -38,10 +44,6 @@ class HungReads(unittest.TestCase):
 
     def test_promotion_waits_for_row_check(self):
         model = Model()
-
-        def voters():
-            return {member["name"] for member in self.node.status()["members"] if member["voter"]}
-
         self.node.until("the purge", lambda: model.churn(self.node) or self.node.metric("log_first_index") > 1)
         self.flag.touch()
         unverified, later = Node(self.workspace, "b"), Node(self.workspace, "c")
@@ -49,20 +51,29 @@ class HungReads(unittest.TestCase):
         unverified.until("the blocked check", self.flag.read_text)
         model.check(unverified)
         later.start(f"--join={self.node.peer}")
-        later.until("the promotion of the later node", lambda: "c" in voters())
-        self.assertEqual(voters(), {"a", "c"})
+        later.until("the promotion of the later node", lambda: "c" in self.voters())
+        self.assertEqual(self.voters(), {"a", "c"})
         self.flag.unlink()
-        unverified.until("the promotion", lambda: "b" in voters())
+        unverified.until("the promotion", lambda: "b" in self.voters())
 
     def test_promotion_repeats_row_check(self):
-        model, learner = Model(), Node(self.workspace, "b")
-        model.churn(self.node)
-        learner.start(f"--join={self.node.peer}", "--learner")
+        model, learner = Model(), Node(self.workspace, "b", "--learner")
+        learner.start(f"--join={self.node.peer}")
+        learner.call("GET", "/readyz")
+        learner.kill()
+        # The download tells the leader that the learner is unverified, which it would otherwise learn at its next poll.
+        missed = self.node.status()["applied"] + 10
+        self.node.until("the purge", lambda: model.churn(self.node) or self.node.metric("log_first_index") > missed)
+        learner.start(variables=self.hanging("snapshot"))
         model.check(learner)
-        learner.await_conversion()
-        scans = 'scans_total{result="ok"}'
-        learner.start()
         learner.await_scrub()
-        before = learner.metric(scans)
-        self.workspace.run("members", "promote", "b", "--allow-degraded", f"--at={self.node.http}")
-        learner.until("another check", lambda: learner.metric(scans) > before)
+        self.flag.touch()
+        with ThreadPoolExecutor() as threads:
+            command = ("members", "promote", "b", "--allow-degraded", f"--at={self.node.http}")
+            promotion = threads.submit(self.workspace.run, *command)
+            learner.until("the blocked check", self.flag.read_text)
+            model.churn(self.node)
+            self.assertEqual(self.voters(), {"a"})
+            self.flag.unlink()
+            promotion.result()
+        learner.until("the promotion", lambda: "b" in self.voters())

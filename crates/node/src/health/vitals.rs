@@ -106,10 +106,12 @@ impl Vitals {
             .map(|member| member.matched.unwrap_or_default());
         let (running, previous) = self.applied_state.activity.checkpoint_times(now);
         let has_log = self.maintenance.lifecycle().votes_from().is_none() && !self.maintenance.is_fetching();
-        let has_installed = self.maintenance.lifecycle().metadata().generation > 0;
+        // Other learners have just built their state from the log.
+        let needs_check = self.maintenance.lifecycle().metadata().generation > 0
+            || summary.catalog.member_attributes(self.group.node()).learner;
         let is_unverified = self.maintenance.needs_promotion_check()
             || self.maintenance.is_fetching()
-            || has_installed && self.maintenance.has_unverified_files();
+            || needs_check && self.maintenance.has_unverified_files();
         // Another follower may already have completed the quorum. The caller cannot serve reads without those entries.
         let lacks_tail =
             matched.is_some_and(|matched| (1..=IN_FLIGHT_BYTES_MAX).contains(&self.log.bytes_after(matched)));
