@@ -36,9 +36,12 @@ class FullDisk(unittest.TestCase):
         self.node.until(f"level {level}", lambda: self.node.status()["level"] >= level)
         self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
 
-    def leave_free(self, mib):
+    def add_ballast(self, mib):
         with open(self.disk / "ballast", "ab") as ballast:
             ballast.write(bytes(max(0, shutil.disk_usage(self.disk).free - (mib << 20))))
+
+    def leave_free(self, mib):
+        self.add_ballast(mib)
         self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") <= mib << 20)
 
     def insert(self, size):
@@ -100,6 +103,21 @@ class FullDisk(unittest.TestCase):
             self.node.until("disk space", partial(self.put, keys[start : start + 8], 64 << 10), interval=0.5)
         self.node.verify()
         self.assertNotIn("no space for a copy", self.node.log.read_text())
+
+    def test_copy_yields_to_compaction(self):
+        # The compaction fits only without the copy, and the disk then has more space than the compaction needs.
+        self.start(4, BINARY, mib=1100)
+        keys = [str(number) for number in range(3200)]
+        for start in range(0, len(keys), 8):
+            self.node.until("disk space", partial(self.put, keys[start : start + 8], 64 << 10))
+        self.node.snapshot()
+        self.add_ballast(100)
+        self.node.until("the purge", lambda: len(list(self.disk.glob("log/*.log"))) <= 3)
+        self.add_ballast(20)
+        for start in range(0, len(keys), 40):
+            self.model.delete(self.node, keys[start : start + 40 : 4])
+        self.node.until("the compaction", lambda: self.node.metric("state_stored_bytes") < 175 << 20, interval=0.5)
+        self.node.verify()
 
     def overfill(self):
         """Fills the disk beyond the point at which ordinary timers stop."""

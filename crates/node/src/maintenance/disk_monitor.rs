@@ -46,6 +46,9 @@ pub async fn run(
                     free,
                     working_space(&maintenance, usage, is_alone, disk_space.above_reserve()),
                 );
+                if let Some(backend) = maintenance.backend() {
+                    backend.set_low_on_space(disk_space.above_reserve() <= usage.stored_bytes / 8);
+                }
                 maintenance.wake_applier(disk_space.is_low());
                 if !has_discarded && !maintenance.has_unverified_files() {
                     has_discarded = maintenance

@@ -112,6 +112,9 @@ pub trait Backend: Send + Sync {
     /// Cancels compactions or lets them run at full speed, because closing the backend waits for them.
     fn prepare_to_close(&self) {}
 
+    /// Records whether the node rejects writes for lack of disk space, or soon will. The backend then tolerates little garbage.
+    fn set_low_on_space(&self, _is_low: bool) {}
+
     /// Returns whether the store has yet to be converted to the format of level 4.
     fn can_convert(&self) -> bool {
         false

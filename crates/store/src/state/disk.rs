@@ -161,6 +161,10 @@ impl Backend for DiskBackend {
         self.engine().check_files()
     }
 
+    fn set_low_on_space(&self, is_low: bool) {
+        self.engine().set_low_on_space(is_low);
+    }
+
     fn prepare_to_close(&self) {
         self.engine().prepare_to_close();
     }

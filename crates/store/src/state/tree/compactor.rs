@@ -179,10 +179,9 @@ impl Compactor {
     /// Merges all levels into the base, if that frees enough space.
     fn reclaim(&mut self) -> Result<bool, Error> {
         let (shared, version) = (self.shared.clone(), self.shared.version());
-        // This must apply before the node rejects writes. The only voter holds back the space for a copy of all rows.
-        let held_bytes = policy::working_bytes(&version).max(version.live().map_or(0, |live| live.bytes));
         let load = match self.budget(false) {
-            free if free / 5 * 4 <= held_bytes => Load::LowOnSpace,
+            _ if shared.control.is_low_on_space.load(Ordering::Relaxed) => Load::LowOnSpace,
+            free if free / 5 * 4 <= policy::working_bytes(&version) => Load::LowOnSpace,
             _ if self.ticks >= QUIET_TICKS => Load::Quiet,
             _ => Load::Busy,
         };

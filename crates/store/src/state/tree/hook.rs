@@ -26,6 +26,8 @@ pub(super) struct Control {
     pub is_closing: AtomicBool,
     /// Whether compactions run at full speed, even if the processors are contended.
     pub is_behind: AtomicBool,
+    /// Whether the node is short of space, which it also needs for its copy of the state.
+    pub is_low_on_space: AtomicBool,
     pub has_failed: AtomicBool,
     committer: Mutex<Option<ThreadId>>,
     committed: Condvar,

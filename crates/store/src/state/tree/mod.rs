@@ -335,6 +335,10 @@ impl Backend for TreeBackend {
         Ok(())
     }
 
+    fn set_low_on_space(&self, is_low: bool) {
+        self.shared.control.is_low_on_space.store(is_low, Ordering::Relaxed);
+    }
+
     fn prepare_to_close(&self) {
         let _waiters = self.shared.failure.lock();
         self.shared.control.is_closing.store(true, Ordering::Relaxed);
