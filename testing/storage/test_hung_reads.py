@@ -67,6 +67,9 @@ class HungReads(unittest.TestCase):
         learner.start(variables=self.hanging("snapshot"))
         model.check(learner)
         learner.await_scrub()
+        # The learner copies the received files, on a thread with the same name as the check's.
+        learner.until("the copy", lambda: learner.metric("snapshots_made_total"))
+        scans = learner.metric('scans_total{result="ok"}')
         self.flag.touch()
         with ThreadPoolExecutor() as threads:
             command = ("members", "promote", "b", "--allow-degraded", f"--at={self.node.http}")
@@ -77,3 +80,4 @@ class HungReads(unittest.TestCase):
             self.flag.unlink()
             promotion.result()
         learner.until("the promotion", lambda: "b" in self.voters())
+        learner.until("the end of the check", lambda: learner.metric('scans_total{result="ok"}') > scans)
