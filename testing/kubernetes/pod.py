@@ -79,6 +79,11 @@ class Pod:
             if "secret" in volume:
                 sources[volume["name"]] = self._secrets / volume["name"]
                 continue
+            if "emptyDir" in volume or "ephemeral" in volume:
+                sources[volume["name"]] = WORK / "volumes" / f"{self.name}-{volume['name']}-{self.metadata['uid']}"
+                sources[volume["name"]].mkdir(parents=True)
+                volumes.apply_fs_group(sources[volume["name"]], self.spec["securityContext"])
+                continue
             path = f"{self._namespace}/persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}"
             claim = self._api.request("PATCH", f"{path}/status", {"status": {"phase": "Bound"}})
             sources[volume["name"]] = volumes.claim_directory(claim)

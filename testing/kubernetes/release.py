@@ -60,9 +60,9 @@ class Release:
                 found.add(connection.getpeercert(binary_form=True))
         return found
 
-    def helm(self, command: str, **overrides: object) -> None:
-        """Runs `helm install` or `helm upgrade`. Like `--set`, the overrides apply only to this revision."""
-        self.api.helm(command, NAME, CHART, "--namespace", NAMESPACE, values=self.values | overrides)
+    def helm(self, command: str, *flags: str, **overrides: object) -> str:
+        """Runs `helm install`, `upgrade` or `template`. Like `--set`, the overrides apply only to this command."""
+        return self.api.helm(command, NAME, CHART, "--namespace", NAMESPACE, *flags, values=self.values | overrides)
 
     def uninstall(self) -> None:
         self.api.helm("uninstall", NAME, "--namespace", NAMESPACE)
@@ -104,11 +104,11 @@ class Release:
         container = self.kubelet.pod(f"{NAME}-0").container
         self.kubelet.until("a healthy cluster", lambda: container.succeeds(*command, stdin=self.client.token))
 
-    def wait_for_restore(self) -> bool:
-        """Waits for the restore Job to end, and returns whether it succeeded."""
+    def wait_for_job(self, suffix: str) -> bool:
+        """Waits for a Job to end, and returns whether it succeeded."""
 
         def ended() -> set[str]:
-            conditions = self.get("job", f"{NAME}-restore")["status"].get("conditions", [])
+            conditions = self.get("job", f"{NAME}-{suffix}")["status"].get("conditions", [])
             return {condition["type"] for condition in conditions} & {"Complete", "Failed"}
 
-        return self.kubelet.until("the restore Job", ended) == {"Complete"}
+        return self.kubelet.until(f"the {suffix} Job", ended) == {"Complete"}

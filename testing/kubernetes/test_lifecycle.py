@@ -17,6 +17,7 @@ from workload import Client, Writer
 VALUES = {
     "tls": {"secretName": "seachange-tls"},
     "backup": {"url": "file:///backups/production", "keySecretName": "seachange-backup-key"},
+    "tiering": {"url": "file:///backups/events", "keySecretName": "seachange-tiering-key"},
     "kafka": {"enabled": True},
     "serviceMonitor": {"enabled": True, "tokenSecretName": "seachange-metrics"},
     "settings": {"log_segment_bytes": "8MiB"},
@@ -40,6 +41,8 @@ class LifecycleTest(unittest.TestCase):
     def test_acknowledged_writes_survive(self) -> None:
         steps = [
             (self.install, 3),
+            (self.offload_events, 3),
+            (self.check_backup, 3),
             (self.renew_certificate, 3),
             (self.evict_pods, 3),
             (self.upgrade, 3),
@@ -63,7 +66,8 @@ class LifecycleTest(unittest.TestCase):
     def install(self) -> None:
         release = self.release
         release.issue_certificate("seachange-tls", "internal", "nodes", NODE_HOSTS)
-        release.apply("Secret", "seachange-backup-key", stringData={"key": run("age-keygen", "-pq")})
+        for secret in ("seachange-backup-key", "seachange-tiering-key"):
+            release.apply("Secret", secret, stringData={"key": run("age-keygen", "-pq")})
         claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
         release.apply("PersistentVolumeClaim", "backups", spec=claim)
         release.helm("install")
@@ -75,6 +79,21 @@ class LifecycleTest(unittest.TestCase):
         self.assertEqual([pod.exits for pod in self.kubelet.pods()], [[], [], []])
         with self.assertRaisesRegex(CommandError, "permission_denied"):
             self.kubelet.pod(f"{NAME}-1").container.exec("seachange", "members", "drain", f"{NAME}-1")
+
+    def offload_events(self) -> None:
+        self.client.offload_feed(self.release.seachange)
+        self.first_event = self.client.first_event()
+
+    def check_backup(self) -> None:
+        """Runs two commands that need the temporary volume, while the nodes serve."""
+        release = self.release
+        self.wait_for_backup()
+        release.seachange("backup", "verify", "--from", VALUES["backup"]["url"])
+        job = release.helm("template", "--show-only=templates/restore.yaml", restore={"enabled": True, "dryRun": True})
+        release.kubectl("create", "--filename=-", stdin=job)
+        self.assertTrue(release.wait_for_job("dry-run"))
+        release.kubectl("delete", "job", f"{NAME}-dry-run")
+        self.kubelet.until("the Job's pod to be deleted", lambda: len(self.kubelet.pods()) == 3)
 
     def scrape_metrics(self) -> None:
         """Sends the requests that Prometheus would derive from the ServiceMonitor."""
@@ -182,7 +201,8 @@ class LifecycleTest(unittest.TestCase):
         release.uninstall()
         with self.assertRaisesRegex(CommandError, "volume claim"):
             release.helm("install", restore={"enabled": True})
-        release.kubectl("delete", "pvc", "--selector", f"app.kubernetes.io/instance={NAME}")
+        old_claims = {f"data-{name}": self.contents(f"data-{name}") for name in names(5)}
+        release.values["persistence"] = {"claimPrefix": "data-2"}
         self.restore_twice()
 
         release.helm("upgrade", bootstrap=False)
@@ -198,7 +218,15 @@ class LifecycleTest(unittest.TestCase):
         self.assertEqual(survivors, acknowledged[: len(survivors)])
         del self.writer.acknowledged[len(survivors) : len(acknowledged)]
         print(f"\n  {len(acknowledged) - len(survivors)} writes were not yet backed up", end="", file=sys.stderr)
+        self.assertEqual(self.client.first_event(), self.first_event)
         release.seachange("resume")
+        release.wait_for_rollout()
+        self.assertEqual({claim: self.contents(claim) for claim in old_claims}, old_claims)
+        release.kubectl("delete", "pvc", *old_claims)
+
+    def contents(self, claim: str) -> dict:
+        files = volumes.claim_directory(self.release.get("pvc", claim)).rglob("*")
+        return {file: hashlib.sha256(file.read_bytes()).digest() for file in files if file.is_file()}
 
     def wait_for_backup(self) -> int:
         """Waits until the backup contains the writes that are acknowledged now, and returns their number."""
@@ -216,16 +244,11 @@ class LifecycleTest(unittest.TestCase):
 
     def restore_twice(self) -> None:
         """Runs the restore Job, and checks that a second run fails without changing the volume."""
-        release = self.release
-
-        def contents() -> dict:
-            files = volumes.claim_directory(release.get("pvc", f"data-{NAME}-0")).rglob("*")
-            return {file: hashlib.sha256(file.read_bytes()).digest() for file in files if file.is_file()}
-
+        release, claim = self.release, f"data-2-{NAME}-0"
         release.helm("install", restore={"enabled": True})
-        self.assertTrue(release.wait_for_restore())
-        restored = contents()
+        self.assertTrue(release.wait_for_job("restore"))
+        restored = self.contents(claim)
         release.uninstall()
         release.helm("install", restore={"enabled": True})
-        self.assertFalse(release.wait_for_restore())
-        self.assertEqual(contents(), restored)
+        self.assertFalse(release.wait_for_job("restore"))
+        self.assertEqual(self.contents(claim), restored)

@@ -3,6 +3,7 @@
 import http.client
 import itertools
 import json
+import re
 import socket
 import ssl
 import threading
@@ -12,6 +13,8 @@ from dataclasses import dataclass
 from sandbox import until
 
 DOCUMENTS = "/v1/collections/writes/documents"
+FEED = "/v1/apps/documents/tables/writes/changes"
+FEED_START = "/v1/streams/documents.writes.changes/records?from=0&limit=1"
 
 
 @dataclass
@@ -51,6 +54,25 @@ class Client:
             if not page["more"]:
                 return numbers
             query = f"&cursor={page['next']}"
+
+    def offload_feed(self, seachange: Callable[..., str]) -> None:
+        """Records the writes in a tiered stream, and waits until every node has evicted its first segment."""
+        seachange("settings", "set", "stream-segment-bytes", "4KiB")
+        seachange("settings", "set", "stream-local-retain-bytes", "1KiB")
+        until("the feed", lambda: self.request(self.addresses()[0], "PUT", FEED))
+
+        def has_evicted(address: str) -> bool:
+            return self.metric(address, "tiering_offloaded_bytes") > self.metric(address, "tiering_local_bytes") + 8192
+
+        until("offloaded segments", lambda: all(map(has_evicted, self.addresses())))
+
+    def first_event(self) -> object:
+        (event,) = json.loads(self.get(self.addresses()[0], FEED_START))["records"]
+        return event
+
+    def metric(self, address: str, name: str) -> float:
+        found = re.search(rf"(?m)^seachange_{name} (\S+)", self.get(address, "/metrics"))
+        return float(found[1]) if found else 0
 
     def get(self, address: str, path: str) -> str:
         """Repeats a GET request until it succeeds."""

@@ -47,22 +47,54 @@ backup:
   # Lets empty nodes create a cluster although the destination contains the backup of another cluster.
   allowOtherClusters: false
 
+tiering:
+  # Bucket for the offloaded segments of streams and topics: s3://, gs://, az:// or file://. Tiered storage is disabled
+  # if this is empty.
+  url: ""
+  # Secret whose key "credentials" contains KEY=VALUE lines.
+  credentialsSecretName: ""
+  # Obtains credentials from the cloud provider's workload identity or metadata service instead.
+  instanceCredentials: false
+  # Secret whose key "key" contains the encryption key file. It must retain every key that an existing object needs.
+  keySecretName: ""
+
 restore:
   # Starts no nodes, and runs a Job that restores a backup to the volume of pod 0. Only `helm install` accepts this.
   enabled: false
+  # Makes the Job test the restore on volumes that are deleted with its pod. It writes to no bucket.
+  dryRun: false
   # The backup to restore. The default is backup.url. The Job uses the credentials and the key under `backup`.
   from: ""
   # Id of the cluster to restore, if the URL contains several.
   cluster: ""
   # Epoch to restore, if the cluster was recovered and the target exists in several epochs.
   epoch: ""
-  # The point to restore to: a time or a log index. The default is the latest entry.
+  # The point to restore to: a time, a log index, or just before the change with this id. The default is the latest entry.
   toTime: ""
   toIndex: null
+  beforeChange: null
+  # The old cluster's bucket of offloaded segments, if it is not tiering.url. The Job copies them to tiering.url.
+  sourceTieringUrl: ""
+  # Secret whose key "credentials" gives access to that bucket. The default is the credentials under `tiering`.
+  sourceTieringCredentialsSecretName: ""
   # Accepts the old cluster's tokens in the new cluster.
   keepTokens: false
   # Drops the settings of `seachange tls require`, `tls trust` and `tls distrust`.
   resetTls: false
+  # Continues although offloaded events are lost. Without this value, the Job lists them and fails.
+  acceptLostEvents: false
+  # If `from` is a data directory with a damaged log, restores its readable entries.
+  acceptDamagedLog: false
+  # Continues if the replay produces a different digest than the old cluster recorded.
+  ignoreDigests: false
+  # Time for which each object is retried, from 0 to 240. If this is null, the command's default applies.
+  retrySeconds: null
+  # Number of times that Kubernetes replaces a failed or evicted pod of the Job. The new pod resumes the restore.
+  backoffLimit: 0
+  # Prints the result as JSON.
+  json: false
+  # Further arguments of `seachange restore`.
+  extraArgs: []
 
 kafka:
   # Serves the Kafka protocol on port 9092.
@@ -85,6 +117,17 @@ persistence:
   size: 20Gi
   # If this is empty, the default storage class is used.
   storageClassName: ""
+  # First part of the volume claims' names: "data", or "data-" and a suffix. A restore with a new prefix leaves the old
+  # cluster's volumes untouched.
+  claimPrefix: data
+
+# The volume at /tmp (TMPDIR), for `backup verify`, `replay`, imports and dry runs. By default, it is an emptyDir, except
+# that a dry run gets an ephemeral volume with the size and the storage class under `persistence`.
+temporaryVolume:
+  # Size limit of the emptyDir. Kubernetes evicts a pod that exceeds it.
+  sizeLimit: ""
+  # A volume source to use instead, such as `ephemeral: {volumeClaimTemplate: ...}`.
+  source: {}
 
 resources:
   requests:

@@ -21,9 +21,18 @@
 {{ include "seachange.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* After `helm upgrade --reuse-values`, the values that release 0.3.0 lacked have no defaults. */}}
+{{- define "seachange.claimPrefix" -}}
+{{ .Values.persistence.claimPrefix | default "data" }}
+{{- end }}
+
+{{- define "seachange.restoreJob" -}}
+{{ include "seachange.fullname" . }}-{{ if .Values.restore.dryRun }}dry-run{{ else }}restore{{ end }}
+{{- end }}
+
 {{/* The name that the StatefulSet gives to the volume claim of pod 0. */}}
 {{- define "seachange.firstClaim" -}}
-data-{{ include "seachange.fullname" . }}-0
+{{ include "seachange.claimPrefix" . }}-{{ include "seachange.fullname" . }}-0
 {{- end }}
 
 {{/* A subdirectory of the volume, whose top directory belongs to root and may contain lost+found. */}}

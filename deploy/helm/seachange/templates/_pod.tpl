@@ -22,13 +22,20 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{/* Maps directories in /etc/seachange to the names of Secrets, which are empty if they are not configured. */}}
-{{- define "seachange.backupSecrets" -}}
+{{- define "seachange.bucketSecrets" -}}
 backup-credentials: {{ .Values.backup.credentialsSecretName | quote }}
 backup-key: {{ .Values.backup.keySecretName | quote }}
+tiering-credentials: {{ (.Values.tiering).credentialsSecretName | quote }}
+tiering-key: {{ (.Values.tiering).keySecretName | quote }}
+{{- end }}
+
+{{- define "seachange.restoreSecrets" -}}
+{{ include "seachange.bucketSecrets" . }}
+source-tiering-credentials: {{ .Values.restore.sourceTieringCredentialsSecretName | quote }}
 {{- end }}
 
 {{- define "seachange.nodeSecrets" -}}
-{{ include "seachange.backupSecrets" . }}
+{{ include "seachange.bucketSecrets" . }}
 tls: {{ .Values.tls.secretName | quote }}
 client-facing-tls: {{ .Values.tls.clientFacingSecretName | quote }}
 {{- end }}
@@ -53,6 +60,58 @@ client-facing-tls: {{ .Values.tls.clientFacingSecretName | quote }}
   readOnly: true
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Takes the root context and a map of settings. Server-side apply rejects duplicates, so extraEnv replaces a variable. */}}
+{{- define "seachange.environment" -}}
+{{- $extra := .root.Values.extraEnv | default list }}
+{{- $replaced := dict }}
+{{- range $extra }}
+{{- $_ := set $replaced .name true }}
+{{- end }}
+{{- $own := list }}
+{{- range append (include "seachange.variables" .settings | fromYamlArray) (dict "name" "TMPDIR" "value" "/tmp") }}
+{{- if not (hasKey $replaced .name) }}
+{{- $own = append $own . }}
+{{- end }}
+{{- end }}
+{{- concat $own $extra | toYaml }}
+{{- end }}
+
+{{/* Is empty if extraVolumeMounts already provides /tmp. */}}
+{{- define "seachange.temporaryMount" -}}
+{{- $paths := list }}
+{{- range .Values.extraVolumeMounts }}
+{{- $paths = append $paths (clean .mountPath) }}
+{{- end }}
+{{- if not (has "/tmp" $paths) -}}
+- name: seachange-tmp
+  mountPath: /tmp
+{{- end }}
+{{- end }}
+
+{{- define "seachange.temporaryVolume" -}}
+{{- $volume := .Values.temporaryVolume | default dict }}
+{{- if include "seachange.temporaryMount" . -}}
+- name: seachange-tmp
+  {{- if $volume.source }}
+  {{- toYaml $volume.source | nindent 2 }}
+  {{- else if .Values.restore.dryRun }}
+  {{- /* A dry run writes all data here, which could fill the Kubernetes node's own disk. */}}
+  {{- include "seachange.ephemeralClaim" . | nindent 2 }}
+  {{- else if $volume.sizeLimit }}
+  emptyDir:
+    sizeLimit: {{ $volume.sizeLimit | quote }}
+  {{- else }}
+  emptyDir: {}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "seachange.ephemeralClaim" -}}
+ephemeral:
+  volumeClaimTemplate:
+    spec: {{- include "seachange.claimSpec" . | nindent 6 }}
 {{- end }}
 
 {{- define "seachange.claimSpec" -}}

@@ -11,6 +11,30 @@ backup_key_file: /etc/seachange/backup-key/key
 {{- end }}
 {{- end }}
 
+{{/* The settings that the values under `tiering` stand for. */}}
+{{- define "seachange.tieringValues" -}}
+{{- with .Values.tiering }}
+{{- with .url }}
+tiering_url: {{ . | quote }}
+{{- end }}
+{{- if .credentialsSecretName }}
+tiering_credentials_file: /etc/seachange/tiering-credentials/credentials
+{{- end }}
+{{- if .instanceCredentials }}
+tiering_instance_credentials: true
+{{- end }}
+{{- if .keySecretName }}
+tiering_key_file: /etc/seachange/tiering-key/key
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The settings that give access to the tiering bucket. In release 0.3.0, they could only be under `settings`. */}}
+{{- define "seachange.tieringAccess" -}}
+{{- $settings := merge (include "seachange.tieringValues" . | fromYaml) .Values.settings }}
+{{- pick $settings "tiering_url" "tiering_credentials_file" "tiering_instance_credentials" "tiering_key_file" | toYaml }}
+{{- end }}
+
 {{/* The node settings that the chart manages, except for those in the ConfigMap. */}}
 {{- define "seachange.settings" -}}
 {{- $host := printf "$(POD_NAME).%s" (include "seachange.nodesDomain" .) -}}
@@ -40,6 +64,7 @@ peer_names: {{ join "," . | quote }}
 client_facing_certificate: /etc/seachange/client-facing-tls/tls.crt
 client_facing_certificate_key: /etc/seachange/client-facing-tls/tls.key
 {{- end }}
+{{- include "seachange.tieringValues" . }}
 {{- if .Values.backup.url }}
 backup_url: {{ .Values.backup.url | quote }}
 {{- include "seachange.backupAccess" . }}

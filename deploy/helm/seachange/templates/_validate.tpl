@@ -20,6 +20,10 @@
 {{- if and .Values.backup.credentialsSecretName .Values.backup.instanceCredentials }}
 {{- fail "The backup has two sources of credentials. Set either backup.credentialsSecretName or backup.instanceCredentials." }}
 {{- end }}
+{{- if and (.Values.temporaryVolume).sizeLimit (.Values.temporaryVolume).source }}
+{{- fail "The size limit applies only to the default temporary volume. Set either temporaryVolume.sizeLimit or temporaryVolume.source." }}
+{{- end }}
+{{- include "seachange.validateTiering" . }}
 {{- with .Values.serviceMonitor }}
 {{- if and .enabled (not $.Values.insecureNetwork) (not .tokenSecretName) }}
 {{- fail "Prometheus cannot read the metrics of a secured cluster without a token. Set serviceMonitor.tokenSecretName." }}
@@ -27,8 +31,32 @@
 {{- end }}
 {{- if .Values.restore.enabled }}
 {{- include "seachange.validateRestore" . }}
+{{- else if .Values.restore.dryRun }}
+{{- fail "restore.dryRun alone would start the nodes and test nothing. Also set restore.enabled=true." }}
 {{- else }}
 {{- include "seachange.validateScaleDown" . }}
+{{- end }}
+{{- end }}
+
+{{- define "seachange.validateTiering" -}}
+{{- $values := include "seachange.tieringValues" . | fromYaml }}
+{{- range $key, $_ := $values }}
+{{- if get ($.Values.settings | default dict) $key }}
+{{- fail (printf "The setting %s is configured under both tiering and settings. Remove settings.%s." $key $key) }}
+{{- end }}
+{{- end }}
+{{- if and $values.tiering_credentials_file $values.tiering_instance_credentials }}
+{{- fail "Tiered storage has two sources of credentials. Set either tiering.credentialsSecretName or tiering.instanceCredentials." }}
+{{- end }}
+{{- $hasUrl := (include "seachange.tieringAccess" . | fromYaml).tiering_url }}
+{{- range .Values.extraEnv }}
+{{- $hasUrl = or $hasUrl (eq .name "SEACHANGE_TIERING_URL") }}
+{{- end }}
+{{- if and $values (not $hasUrl) }}
+{{- fail "Tiered storage has credentials or a key, but no bucket. Set tiering.url." }}
+{{- end }}
+{{- if and .Values.restore.enabled .Values.restore.sourceTieringUrl (not $hasUrl) }}
+{{- fail "The restore has no bucket to copy the offloaded segments to. Set tiering.url." }}
 {{- end }}
 {{- end }}
 
@@ -39,13 +67,16 @@
 {{- if not (or .Values.restore.from .Values.backup.url) }}
 {{- fail "There is no backup to restore. Set restore.from or backup.url." }}
 {{- end }}
-{{- if and .Values.restore.toTime .Values.restore.toIndex }}
-{{- fail "The restore has two targets. Set either restore.toTime or restore.toIndex." }}
+{{- if gt (list .Values.restore.toTime .Values.restore.toIndex .Values.restore.beforeChange | compact | len) 1 }}
+{{- fail "The restore has several targets. Set only one of restore.toTime, restore.toIndex and restore.beforeChange." }}
 {{- end }}
-{{- $others := printf "^data-%s-[1-9][0-9]*$" (include "seachange.fullname" .) }}
+{{- if and .Values.restore.sourceTieringCredentialsSecretName (not .Values.restore.sourceTieringUrl) }}
+{{- fail "The restore has credentials for the old cluster's bucket, but not its URL. Set restore.sourceTieringUrl." }}
+{{- end }}
+{{- $others := printf "^%s-%s-[1-9][0-9]*$" (include "seachange.claimPrefix" .) (include "seachange.fullname" .) }}
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- if regexMatch $others .metadata.name }}
-{{- fail (printf "The volume claim %s still exists, so its pod would run the old cluster next to the restored one. Delete the old claims, or restore under another release name." .metadata.name) }}
+{{- if and (regexMatch $others .metadata.name) (not $.Values.restore.dryRun) }}
+{{- fail (printf "The volume claim %s still exists, so its pod would run the old cluster next to the restored one. Set persistence.claimPrefix to an unused prefix, or restore under another release name." .metadata.name) }}
 {{- end }}
 {{- end }}
 {{- end }}

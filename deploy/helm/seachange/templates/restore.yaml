@@ -1,6 +1,7 @@
 {{- if .Values.restore.enabled -}}
 {{- $restore := .Values.restore }}
-{{- $secrets := include "seachange.backupSecrets" . -}}
+{{- $secrets := include "seachange.restoreSecrets" . }}
+{{- if not $restore.dryRun -}}
 # The StatefulSet later uses this claim for pod 0, because it has the expected name.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -14,15 +15,16 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec: {{- include "seachange.claimSpec" . | nindent 2 }}
 ---
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "seachange.fullname" . }}-restore
+  name: {{ include "seachange.restoreJob" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "seachange.labels" . | nindent 4 }}
 spec:
-  # `restore` refuses a directory that is not empty, so a second run cannot damage or complete the first one.
-  backoffLimit: 0
+  # A second run resumes an unfinished restore, and refuses a directory with any other data.
+  backoffLimit: {{ int $restore.backoffLimit }}
   template:
     metadata:
       {{- $labels := set (include "seachange.releaseLabels" . | fromYaml) "app.kubernetes.io/component" "restore" }}
@@ -47,38 +49,49 @@ spec:
             {{- range $key, $value := include "seachange.backupAccess" . | fromYaml }}
             - --{{ replace "_" "-" $key }}{{ if kindIs "string" $value }}={{ $value }}{{ end }}
             {{- end }}
-            {{- with $restore.cluster }}
-            - {{ printf "--cluster=%s" . | quote }}
+            {{- range $key, $value := pick $restore "cluster" "epoch" "toTime" "sourceTieringUrl" }}
+            {{- if $value }}
+            - {{ printf "--%s=%s" (kebabcase $key) $value | quote }}
             {{- end }}
-            {{- with $restore.epoch }}
-            - {{ printf "--epoch=%s" . | quote }}
             {{- end }}
-            {{- with $restore.toTime }}
-            - {{ printf "--to-time=%s" . | quote }}
+            {{- range $key, $value := pick $restore "toIndex" "beforeChange" "retrySeconds" }}
+            {{- /* Null means unset, but 0 is a value. */}}
+            {{- if not (kindIs "invalid" $value) }}
+            - --{{ kebabcase $key }}={{ int64 $value }}
             {{- end }}
-            {{- with $restore.toIndex }}
-            - --to-index={{ int64 . }}
             {{- end }}
-            {{- if $restore.keepTokens }}
-            - --keep-tokens
+            {{- range list "dryRun" "keepTokens" "resetTls" "acceptLostEvents" "acceptDamagedLog" "ignoreDigests" "json" }}
+            {{- if get $restore . }}
+            - --{{ kebabcase . }}
             {{- end }}
-            {{- if $restore.resetTls }}
-            - --reset-tls
             {{- end }}
-          {{- with .Values.extraEnv }}
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
+            {{- if $restore.sourceTieringCredentialsSecretName }}
+            - --source-tiering-credentials-file=/etc/seachange/source-tiering-credentials/credentials
+            {{- end }}
+            {{- range $restore.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          {{- /* These are variables, not flags, so that extraEnv overrides them as it does for the nodes. */}}
+          {{- $settings := include "seachange.tieringAccess" . | fromYaml }}
+          env: {{- include "seachange.environment" (dict "root" . "settings" $settings) | nindent 12 }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/seachange
+            {{- include "seachange.temporaryMount" . | nindent 12 }}
             {{- include "seachange.secretMounts" $secrets | trim | nindent 12 }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         - name: data
+          {{- if $restore.dryRun }}
+          {{- /* A dry run only measures the free space of this volume. */}}
+          {{- include "seachange.ephemeralClaim" . | nindent 10 }}
+          {{- else }}
           persistentVolumeClaim:
             claimName: {{ include "seachange.firstClaim" . }}
+          {{- end }}
+        {{- include "seachange.temporaryVolume" . | nindent 8 }}
         {{- include "seachange.secretVolumes" $secrets | trim | nindent 8 }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

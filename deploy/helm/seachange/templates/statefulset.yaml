@@ -20,9 +20,9 @@ spec:
   template:
     metadata:
       labels: {{- merge (include "seachange.nodeLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- /* By default, the Cluster Autoscaler does not evict a pod that has an emptyDir. */}}
+      {{- $evictable := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "seachange-tmp" }}
+      annotations: {{- mergeOverwrite $evictable (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "seachange.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
@@ -59,10 +59,7 @@ spec:
             - name: SEACHANGE_AT
               value: localhost:7070
             {{- $settings := merge (include "seachange.settings" . | fromYaml) .Values.settings }}
-            {{- include "seachange.variables" $settings | trim | nindent 12 }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "seachange.environment" (dict "root" . "settings" $settings) | nindent 12 }}
           ports:
             - {name: http, containerPort: 7070}
             - {name: peer, containerPort: 7071}
@@ -86,18 +83,22 @@ spec:
             # One election must not take every pod out of the client Service.
             failureThreshold: 3
           volumeMounts:
-            - name: data
+            - name: {{ include "seachange.claimPrefix" . }}
               mountPath: /var/lib/seachange
+            {{- include "seachange.temporaryMount" . | nindent 12 }}
             {{- include "seachange.secretMounts" $secrets | trim | nindent 12 }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- with concat (include "seachange.secretVolumes" $secrets | fromYamlArray) .Values.extraVolumes }}
-      volumes: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      volumes:
+        {{- include "seachange.temporaryVolume" . | nindent 8 }}
+        {{- include "seachange.secretVolumes" $secrets | trim | nindent 8 }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: {{ include "seachange.claimPrefix" . }}
       spec: {{- include "seachange.claimSpec" . | nindent 8 }}
