@@ -68,13 +68,17 @@ pub fn with_node_tools(root: &Path, name: &str, check: impl FnOnce() -> anyhow::
 }
 
 pub fn install_node_tools(root: &Path) -> anyhow::Result<()> {
-    let console = root.join("console");
+    npm_install(&root.join("console"))
+}
+
+/// Installs the packages of the lock file in `directory`, unless they are already installed.
+pub fn npm_install(directory: &Path) -> anyhow::Result<()> {
     let mut npm = Command::new("npm");
     npm.args(["ci", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts"]);
     install_once(
-        &console.join("package-lock.json"),
-        &console.join("node_modules/.installed"),
-        npm.current_dir(&console),
+        &directory.join("package-lock.json"),
+        &directory.join("node_modules/.installed"),
+        npm.current_dir(directory),
     )
 }
 

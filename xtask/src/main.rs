@@ -5,6 +5,7 @@
 
 mod alerts;
 mod arrows;
+mod azure;
 mod ci;
 mod clients;
 mod console;
@@ -57,6 +58,7 @@ usage: cargo xtask TASK
                 (smoke: only a subset; releases: older clients; frameworks: test Quix Streams, Faust, aiokafka and Java instead)
   kubernetes    test the Helm chart and the Compose file against target/debug/seachange, or against the binary in SEACHANGE
   storage       kill nodes at every file operation, fill their disks, and test incremental backups (-k NAME: only those tests)
+  azure         test backups, tiered storage and restores against the Azurite emulator (-k NAME: only those tests)
   python        lint the Python files with Ruff, and check their types with mypy
   examples      run the commands of the README and the tutorials (or of the named pages) against target/debug/seachange
   fuzz          run all or the named fuzz targets for the given number of seconds each, with cargo-fuzz
@@ -107,6 +109,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "kafka" => kafka::run(&root, rest),
         "kubernetes" => kubernetes::run(&root, rest),
         "storage" => storage::run(&root, rest),
+        "azure" => azure::run(&root, rest),
         "python" => python::run(&root),
         "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),

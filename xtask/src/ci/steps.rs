@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::peers::{cargo, run_checked};
 use crate::test_runner::{self, Scope};
 use crate::{
-    alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, peers, python,
+    alerts, arrows, azure, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, peers, python,
     releases, repository, semver, storage, tidy, typescript,
 };
 use Phase::{Compile, Finish, Prepare, Wait};
@@ -81,6 +81,7 @@ pub const ALL: &[Step] = &[
     step("kafka", Full, Wait, kafka::suite),
     step("kafka-releases", Full, Wait, kafka::client_releases),
     step("storage", Full, Wait, |root| storage::run(root, &[])),
+    step("azure", Full, Wait, |root| azure::run(root, &[])),
     step("clippy", Always, Compile, |root| {
         run_cargo(
             root,
