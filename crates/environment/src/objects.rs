@@ -30,6 +30,9 @@ pub trait ObjectStore: Send + Sync {
     /// greater keys. `directory` has no trailing `/`, and is empty for the root. A missing directory has no objects.
     fn list<'a>(&'a self, directory: &'a str, after: Option<&'a str>) -> Operation<'a, Vec<String>>;
 
+    /// Like [`ObjectStore::list`], but also returns the stored size of each object, which includes its encryption.
+    fn sizes<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<(String, u64)>>;
+
     /// Returns the names of the immediate subdirectories of `directory`, in ascending order. They may be empty.
     fn directories<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<String>>;
 
@@ -63,6 +66,14 @@ pub enum ObjectError {
     Damaged(String),
     /// The storage is unreachable, or rejected the request.
     Unavailable(String),
+}
+
+impl ObjectError {
+    /// Returns whether the object's contents are gone. An unreachable or undecryptable object may be intact.
+    #[must_use]
+    pub fn is_loss(&self) -> bool {
+        matches!(self, ObjectError::NotFound | ObjectError::Damaged(_))
+    }
 }
 
 impl fmt::Display for ObjectError {

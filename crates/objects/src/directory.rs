@@ -82,6 +82,18 @@ impl ObjectStore for Directory {
         })
     }
 
+    fn sizes<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<(String, u64)>> {
+        Box::pin(async move {
+            let (root, keys) = (self.root.clone(), self.list(directory, None).await?);
+            let size = move |key: String| match fs::metadata(root.join(&key)) {
+                Ok(metadata) => Some(Ok((key, metadata.len()))),
+                Err(error) if is_absent(&error) => None,
+                Err(error) => Some(Err(failed("list", &root.join(key), &error))),
+            };
+            blocking(move || keys.into_iter().filter_map(size).collect()).await
+        })
+    }
+
     fn directories<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<String>> {
         Box::pin(async move {
             let path = self.root.join(key::prefix(directory)?);
@@ -113,6 +125,9 @@ struct Temporary {
 
 impl Temporary {
     fn create(root: &Path, target: PathBuf) -> Result<Temporary, ObjectError> {
+        if !root.exists() {
+            tracing::warn!(directory = %root.display(), "creating the directory for objects; if it is on a share, check that the share is mounted");
+        }
         let directory = root.join(INCOMPLETE);
         // The name is random, because nodes that share the directory can have the same process id.
         let path = directory.join(format!("{:016x}", RandomState::new().hash_one(&target)));

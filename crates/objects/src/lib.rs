@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use environment::objects::ObjectStore;
 
+pub use bucket::Retry;
 pub use encryption::generate_key;
 pub use error::Error;
 pub use location::Location;
@@ -51,10 +52,15 @@ pub struct Access {
 ///
 /// If one of the files later becomes unreadable or invalid, operations fail with `Unavailable` until it is repaired.
 pub fn open(location: &Location, access: &Access) -> Result<Arc<dyn ObjectStore>, Error> {
+    open_with(location, access, Retry::default())
+}
+
+/// Like [`open`], with another policy for the outages of a bucket.
+pub fn open_with(location: &Location, access: &Access, retry: Retry) -> Result<Arc<dyn ObjectStore>, Error> {
     let key_file = access.key_file.as_deref().map(KeyFile::open).transpose()?;
     let store: Box<dyn ObjectStore> = match &location.target {
         Target::Directory(path) => Box::new(Directory::new(path)),
-        Target::Bucket(address) => Box::new(Bucket::open(address, access)?),
+        Target::Bucket(address) => Box::new(Bucket::open(address, access, retry)?),
     };
     Ok(Arc::new(Encrypted::new(store, key_file)))
 }

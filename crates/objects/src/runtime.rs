@@ -7,6 +7,11 @@ use std::time::Duration;
 use environment::objects::ObjectError;
 
 pub(crate) use tokio::task::JoinSet;
+pub(crate) use tokio::time::Instant;
+
+pub(crate) async fn sleep(duration: Duration) {
+    tokio::time::sleep(duration).await;
+}
 
 /// Runs disk I/O or cryptography on a thread that may block.
 pub(crate) async fn blocking<T: Send + 'static>(

@@ -53,6 +53,8 @@ pub struct BucketState {
     /// The keys of all objects that were deleted.
     pub deleted: BTreeSet<String>,
     pub fault: BucketFault,
+    /// Whether the run has deleted or altered objects.
+    pub is_damaged: bool,
     /// The machines that cannot reach the bucket.
     pub cut: Vec<Host>,
     /// The first snapshot file that was deleted while its manifest existed.
@@ -70,6 +72,7 @@ impl SimBucket {
             deleted: BTreeSet::new(),
             fault: BucketFault::Sound,
             cut: Vec::new(),
+            is_damaged: false,
             deleted_early: None,
             expired_manifests: Vec::new(),
             rng,
@@ -154,6 +157,13 @@ impl ObjectStore for Client {
         Box::pin(self.request(move |state| {
             let is_listed = |key: &&String| below(directory, key).is_some() && Some(key.as_str()) > after;
             state.objects.keys().filter(is_listed).cloned().collect()
+        }))
+    }
+
+    fn sizes<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<(String, u64)>> {
+        Box::pin(self.request(move |state| {
+            let listed = state.objects.iter().filter(|(key, _)| below(directory, key).is_some());
+            listed.map(|(key, object)| (key.clone(), object.len() as u64)).collect()
         }))
     }
 

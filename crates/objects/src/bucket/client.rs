@@ -6,13 +6,19 @@ use std::time::Duration;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
 use super::settings::{Credentials, Settings};
 use crate::Error;
 use crate::location::{BucketAddress, Provider};
 
-pub(super) type Client = Arc<dyn ObjectStore>;
+/// A store whose parts are numbered by the caller, so that a part can be sent again.
+pub(super) trait Store: ObjectStore + MultipartStore {}
+
+impl<T: ObjectStore + MultipartStore> Store for T {}
+
+pub(super) type Client = Arc<dyn Store>;
 
 pub(super) fn build(address: &BucketAddress, settings: &Settings) -> Result<Client, Error> {
     let client = match address.provider {
@@ -115,7 +121,7 @@ fn options(settings: &Settings) -> ClientOptions {
         .with_timeout_disabled()
 }
 
-/// Returns a policy that hides a dropped connection or a single 503, and leaves longer outages to the caller.
+/// Returns a policy that hides a dropped connection or a single 503, and leaves longer outages to [`super::Retry`].
 fn retry() -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig {

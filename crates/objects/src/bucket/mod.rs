@@ -1,26 +1,29 @@
 //! A store in a bucket of S3, Google Cloud Storage or Azure Blob Storage.
 
 mod client;
+mod download;
 mod request;
+mod retry;
 mod settings;
 mod upload;
 mod variables;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use environment::objects::{Download, ObjectError, ObjectStore, Operation, Upload};
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
-use object_store::ObjectStoreExt;
+use futures::TryStreamExt;
 use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutPayload};
 
-use crate::error::interrupted;
+pub use retry::Retry;
+
 use crate::location::BucketAddress;
 use crate::reload::Cached;
 use crate::runtime::blocking;
 use crate::{Access, Error, key};
 use client::Client;
+use download::BucketDownload;
 use request::{RESPONSE_TIMEOUT, send, send_for_object, upload_timeout};
 use settings::Settings;
 use upload::BucketUpload;
@@ -30,6 +33,7 @@ pub(crate) struct Bucket {
     connector: Arc<Connector>,
     /// The start of every object's name in the bucket. It is empty or ends with `/`.
     prefix: String,
+    retry: Retry,
 }
 
 /// Provides a client for the current credentials.
@@ -58,7 +62,7 @@ impl Connector {
 }
 
 impl Bucket {
-    pub fn open(address: &BucketAddress, access: &Access) -> Result<Bucket, Error> {
+    pub fn open(address: &BucketAddress, access: &Access, retry: Retry) -> Result<Bucket, Error> {
         let connector = Connector {
             address: address.clone(),
             access: access.clone(),
@@ -66,6 +70,7 @@ impl Bucket {
         };
         connector.client()?;
         Ok(Bucket {
+            retry,
             connector: Arc::new(connector),
             prefix: address
                 .prefix
@@ -78,6 +83,40 @@ impl Bucket {
     async fn client(&self) -> Result<Client, ObjectError> {
         let connector = Arc::clone(&self.connector);
         blocking(move || Ok(connector.client()?)).await
+    }
+
+    /// Returns the size of each object below `directory` whose key is greater than `after`.
+    async fn objects(&self, directory: &str, after: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
+        let start = key::prefix(directory)?;
+        let (path, client) = (self.path(&start)?, self.client().await?);
+        let (mut found, mut is_ordered, mut attempts) = (BTreeMap::<String, u64>::new(), true, self.retry.of_request());
+        loop {
+            // An interrupted listing continues after its last key, unless the server lists in another order.
+            let reached = found
+                .keys()
+                .next_back()
+                .filter(|_| is_ordered)
+                .map_or(after, String::as_str);
+            let mut objects = match safe_offset(&start, reached) {
+                Some(offset) => client.list_with_offset(Some(&path), &self.path(offset)?),
+                None => client.list(Some(&path)),
+            };
+            let failure = loop {
+                let object = match send(RESPONSE_TIMEOUT, objects.try_next()).await {
+                    Ok(Some(object)) => object,
+                    Ok(None) => return Ok(found),
+                    Err(failure) => break failure,
+                };
+                let key = object.location.as_ref().strip_prefix(&self.prefix);
+                if let Some(key) = key.filter(|key| key.starts_with(&start) && *key > after)
+                    && found.insert(key.to_owned(), object.size).is_none()
+                {
+                    is_ordered &= found.keys().next_back().is_some_and(|last| last == key);
+                    attempts = self.retry.of_transfer();
+                }
+            };
+            attempts.back_off(failure).await?;
+        }
     }
 
     fn path(&self, relative: &str) -> Result<Path, ObjectError> {
@@ -99,7 +138,11 @@ impl ObjectStore for Bucket {
     fn put<'a>(&'a self, key: &'a str, bytes: Vec<u8>) -> Operation<'a, ()> {
         Box::pin(async move {
             let (path, client) = (self.path(key::check(key)?)?, self.client().await?);
-            send(upload_timeout(bytes.len()), client.put(&path, bytes.into())).await?;
+            let (limit, object) = (upload_timeout(bytes.len()), PutPayload::from(bytes));
+            self.retry
+                .of_request()
+                .run(|| send(limit, client.put(&path, object.clone())))
+                .await?;
             Ok(())
         })
     }
@@ -107,43 +150,39 @@ impl ObjectStore for Bucket {
     fn upload<'a>(&'a self, key: &'a str, size_hint: u64) -> Operation<'a, Box<dyn Upload>> {
         Box::pin(async move {
             let (path, client) = (self.path(key::check(key)?)?, self.client().await?);
-            Ok(Box::new(BucketUpload::new(client, path, size_hint)) as Box<dyn Upload>)
+            Ok(Box::new(BucketUpload::new(client, path, size_hint, self.retry)) as Box<dyn Upload>)
         })
     }
 
     fn download<'a>(&'a self, key: &'a str) -> Operation<'a, Box<dyn Download>> {
         Box::pin(async move {
             let (path, client) = (self.path(key::check(key)?)?, self.client().await?);
-            let body = send_for_object(client.get(&path)).await?.into_stream();
-            Ok(Box::new(BucketDownload(Some(body.fuse().boxed()))) as Box<dyn Download>)
+            Ok(Box::new(BucketDownload::start(client, path, self.retry).await?) as Box<dyn Download>)
         })
     }
 
     fn list<'a>(&'a self, directory: &'a str, after: Option<&'a str>) -> Operation<'a, Vec<String>> {
         Box::pin(async move {
-            let (start, after) = (key::prefix(directory)?, after.unwrap_or_default());
-            let (path, client) = (self.path(&start)?, self.client().await?);
-            let mut objects = match safe_offset(&start, after) {
-                Some(offset) => client.list_with_offset(Some(&path), &self.path(offset)?),
-                None => client.list(Some(&path)),
-            };
-            let mut keys = Vec::new();
-            while let Some(object) = send(RESPONSE_TIMEOUT, objects.try_next()).await? {
-                let key = object.location.as_ref().strip_prefix(&self.prefix);
-                keys.extend(
-                    key.filter(|key| key.starts_with(&start) && *key > after)
-                        .map(str::to_owned),
-                );
-            }
-            keys.sort_unstable();
-            Ok(keys)
+            Ok(self
+                .objects(directory, after.unwrap_or_default())
+                .await?
+                .into_keys()
+                .collect())
         })
+    }
+
+    fn sizes<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<(String, u64)>> {
+        Box::pin(async move { Ok(self.objects(directory, "").await?.into_iter().collect()) })
     }
 
     fn directories<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<String>> {
         Box::pin(async move {
             let (path, client) = (self.path(&key::prefix(directory)?)?, self.client().await?);
-            let listing = send(RESPONSE_TIMEOUT, client.list_with_delimiter(Some(&path))).await?;
+            let listing = self
+                .retry
+                .of_request()
+                .run(|| send(RESPONSE_TIMEOUT, client.list_with_delimiter(Some(&path))))
+                .await?;
             let names = listing.common_prefixes.iter().filter_map(Path::filename);
             let mut names: Vec<String> = names.map(str::to_owned).collect();
             names.sort_unstable();
@@ -154,24 +193,15 @@ impl ObjectStore for Bucket {
     fn delete<'a>(&'a self, key: &'a str) -> Operation<'a, ()> {
         Box::pin(async move {
             let (path, client) = (self.path(key::check(key)?)?, self.client().await?);
-            match send_for_object(client.delete(&path)).await {
+            match self
+                .retry
+                .of_request()
+                .run(|| send_for_object(client.delete(&path)))
+                .await
+            {
                 Err(ObjectError::NotFound) => Ok(()),
                 result => result,
             }
-        })
-    }
-}
-
-/// Holds `None` after a read that failed or was cancelled. The body would end there, as if it were complete.
-struct BucketDownload(Option<BoxStream<'static, object_store::Result<Bytes>>>);
-
-impl Download for BucketDownload {
-    fn read(&mut self) -> Operation<'_, Option<Vec<u8>>> {
-        Box::pin(async move {
-            let mut body = self.0.take().ok_or_else(interrupted)?;
-            let chunk = send(RESPONSE_TIMEOUT, body.try_next()).await?;
-            self.0 = Some(body);
-            Ok(chunk.map(Vec::from))
         })
     }
 }

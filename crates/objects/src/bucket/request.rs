@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use environment::objects::ObjectError;
+use object_store::client::HttpError;
 
 use crate::runtime::timeout;
 
@@ -18,31 +19,69 @@ pub(super) fn upload_timeout(bytes: usize) -> Duration {
     RESPONSE_TIMEOUT + Duration::from_secs(bytes as u64 / UPLOAD_RATE_MIN)
 }
 
+/// A failed request.
+pub(super) struct Failure {
+    pub error: ObjectError,
+    /// Whether the same request may succeed later.
+    pub is_outage: bool,
+}
+
+fn outage(error: ObjectError) -> Failure {
+    Failure { error, is_outage: true }
+}
+
 /// Sends a request for which every error, including a 404, means that the storage is unavailable.
 pub(super) async fn send<T>(
     limit: Duration,
     request: impl Future<Output = object_store::Result<T>>,
-) -> Result<T, ObjectError> {
-    timeout(limit, request).await?.map_err(|error| unavailable(&error))
+) -> Result<T, Failure> {
+    timeout(limit, request)
+        .await
+        .map_err(outage)?
+        .map_err(|error| unavailable(&error))
 }
 
 /// Sends a request about an existing object. A missing object is `NotFound`, but a missing bucket is not.
-pub(super) async fn send_for_object<T>(
-    request: impl Future<Output = object_store::Result<T>>,
-) -> Result<T, ObjectError> {
-    timeout(RESPONSE_TIMEOUT, request).await?.map_err(|error| {
-        let is_bucket_missing = ["NoSuchBucket", "ContainerNotFound"]
-            .iter()
-            .any(|code| error.to_string().contains(code));
-        match error {
-            object_store::Error::NotFound { .. } if !is_bucket_missing => ObjectError::NotFound,
-            _ => unavailable(&error),
-        }
-    })
+pub(super) async fn send_for_object<T>(request: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
+    timeout(RESPONSE_TIMEOUT, request)
+        .await
+        .map_err(outage)?
+        .map_err(|error| {
+            let is_bucket_missing = ["NoSuchBucket", "ContainerNotFound"]
+                .iter()
+                .any(|code| error.to_string().contains(code));
+            match error {
+                object_store::Error::NotFound { .. } if !is_bucket_missing => Failure {
+                    error: ObjectError::NotFound,
+                    is_outage: false,
+                },
+                _ => unavailable(&error),
+            }
+        })
 }
 
-fn unavailable(error: &object_store::Error) -> ObjectError {
-    ObjectError::Unavailable(describe(error))
+fn unavailable(error: &object_store::Error) -> Failure {
+    Failure {
+        error: ObjectError::Unavailable(describe(error)),
+        is_outage: is_outage(error),
+    }
+}
+
+/// The library's error type for responses is private, so their status is taken from its message.
+fn is_outage(error: &object_store::Error) -> bool {
+    let message = error.to_string();
+    let status = message
+        .split_once("non-2xx status code: ")
+        .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+    let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
+    // S3 also sends these codes with the statuses 200 and 400.
+    let codes = ["InternalError", "SlowDown", "ServiceUnavailable", "RequestTimeout"];
+    matches!(status, Some(408 | 429 | 500 | 502..=599))
+        || codes
+            .iter()
+            .any(|code| message.contains(&format!("<Code>{code}</Code>")))
+        || (causes().any(|cause| cause.is::<HttpError>())
+            && !causes().any(|cause| cause.to_string().contains("invalid peer certificate")))
 }
 
 /// Formats an error on one line, with the causes that its own message omits, such as "Connection refused".

@@ -1,14 +1,17 @@
 //! Streaming uploads. An object that exceeds one part becomes a multipart upload.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
 use environment::objects::{ObjectError, Operation, Upload};
+use object_store::multipart::PartId;
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, PutPayloadMut};
+use object_store::{MultipartId, ObjectStoreExt, PutPayload, PutPayloadMut};
 
+use super::Retry;
 use super::client::Client;
-use super::request::{RESPONSE_TIMEOUT, send, upload_timeout};
+use super::request::{Failure, RESPONSE_TIMEOUT, send, upload_timeout};
 use crate::error::interrupted;
 use crate::runtime::{JoinSet, detach, task_failed};
 
@@ -30,16 +33,21 @@ pub(super) struct BucketUpload {
     size_hint: u64,
     buffer: PutPayloadMut,
     /// Present from the first part until the object is complete.
-    multipart: Option<Box<dyn MultipartUpload>>,
+    multipart: Option<MultipartId>,
+    retry: Retry,
+    /// The finished parts, by number.
+    parts: BTreeMap<usize, PartId>,
     parts_started: u64,
-    in_flight: JoinSet<Result<(), ObjectError>>,
+    in_flight: JoinSet<Result<(usize, PartId), ObjectError>>,
     /// Whether a write failed or was cancelled, so that the object would have a gap.
     is_interrupted: bool,
 }
 
 impl BucketUpload {
-    pub fn new(client: Client, path: Path, size_hint: u64) -> BucketUpload {
+    pub fn new(client: Client, path: Path, size_hint: u64, retry: Retry) -> BucketUpload {
         BucketUpload {
+            retry,
+            parts: BTreeMap::new(),
             client,
             path,
             size_hint,
@@ -65,14 +73,27 @@ impl BucketUpload {
 
     async fn start_part(&mut self) -> Result<(), ObjectError> {
         self.wait_for_parts(PARTS_IN_FLIGHT - 1).await?;
-        let multipart = match self.multipart.take() {
-            Some(multipart) => multipart,
-            None => send(RESPONSE_TIMEOUT, self.client.put_multipart(&self.path)).await?,
+        let (client, path, retry) = (self.client.clone(), self.path.clone(), self.retry);
+        let id = match self.multipart.clone() {
+            Some(id) => id,
+            None => {
+                retry
+                    .of_transfer()
+                    .run(|| send(RESPONSE_TIMEOUT, client.create_multipart(&path)))
+                    .await?
+            }
         };
-        let part = self.take_buffer();
-        let limit = upload_timeout(part.content_length());
-        self.in_flight
-            .spawn(send(limit, self.multipart.insert(multipart).put_part(part)));
+        self.multipart = Some(id.clone());
+        let (number, part) = (self.parts_started as usize, self.take_buffer());
+        self.in_flight.spawn(async move {
+            let put = || {
+                send(
+                    upload_timeout(part.content_length()),
+                    client.put_part(&path, &id, number, part.clone()),
+                )
+            };
+            Ok((number, retry.of_transfer().run(put).await?))
+        });
         self.parts_started += 1;
         Ok(())
     }
@@ -81,7 +102,7 @@ impl BucketUpload {
         while self.in_flight.len() > remaining
             && let Some(result) = self.in_flight.join_next().await
         {
-            result.map_err(task_failed)??;
+            self.parts.extend([result.map_err(task_failed)??]);
         }
         Ok(())
     }
@@ -110,18 +131,27 @@ impl Upload for BucketUpload {
             }
             if self.multipart.is_none() {
                 let object = self.take_buffer();
-                send(
-                    upload_timeout(object.content_length()),
-                    self.client.put(&self.path, object),
-                )
-                .await?;
+                let put = || {
+                    send(
+                        upload_timeout(object.content_length()),
+                        self.client.put(&self.path, object.clone()),
+                    )
+                };
+                self.retry.of_transfer().run(put).await?;
                 return Ok(());
             }
             // A part starts only when more data follows it, so the buffer is not empty.
             self.start_part().await?;
             self.wait_for_parts(0).await?;
-            if let Some(multipart) = &mut self.multipart {
-                send(COMPLETION_TIMEOUT, multipart.complete()).await?;
+            if let Some(id) = &self.multipart {
+                let parts = || self.parts.values().cloned().collect();
+                let complete = || {
+                    send(
+                        COMPLETION_TIMEOUT,
+                        self.client.complete_multipart(&self.path, id, parts()),
+                    )
+                };
+                self.retry.of_transfer().run(complete).await?;
             }
             self.multipart = None;
             Ok(())
@@ -131,13 +161,14 @@ impl Upload for BucketUpload {
 
 impl Drop for BucketUpload {
     fn drop(&mut self) {
-        let Some(mut multipart) = self.multipart.take() else {
+        let Some(id) = self.multipart.take() else {
             return;
         };
         let (mut in_flight, path) = (mem::take(&mut self.in_flight), self.path.clone());
+        let client = self.client.clone();
         detach(async move {
             in_flight.shutdown().await;
-            if let Err(error) = send(RESPONSE_TIMEOUT, multipart.abort()).await {
+            if let Err(Failure { error, .. }) = send(RESPONSE_TIMEOUT, client.abort_multipart(&path, &id)).await {
                 tracing::warn!(%path, %error, "cannot abort a multipart upload; its parts remain in the bucket");
             }
         });

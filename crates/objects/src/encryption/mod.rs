@@ -66,6 +66,10 @@ impl ObjectStore for Encrypted {
         self.store.list(directory, after)
     }
 
+    fn sizes<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<(String, u64)>> {
+        self.store.sizes(directory)
+    }
+
     fn directories<'a>(&'a self, directory: &'a str) -> Operation<'a, Vec<String>> {
         self.store.directories(directory)
     }
