@@ -183,6 +183,7 @@ impl From<ReadError> for ApiError {
                 ),
             )
             .with_first_offset(*start),
+            ReadError::EventsLost { next, .. } => events_lost(&error, *next),
             ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
             ReadError::Unconfirmed(_) => ApiError::new(
                 Code::ReadUnconfirmed,
@@ -191,6 +192,14 @@ impl From<ReadError> for ApiError {
             ReadError::Unavailable(_) => ApiError::new(Code::Unavailable, format!("{error}; retry on another node")),
         }
     }
+}
+
+fn events_lost(error: &ReadError, next: Offset) -> ApiError {
+    let error = ApiError::new(
+        Code::EventsTrimmed,
+        format!("{error}: to continue, read from offset {next}"),
+    );
+    error.with_reason(ErrorBody::EVENTS_LOST).with_first_offset(next)
 }
 
 /// Converts the failure of a command in the entry at `index`.

@@ -98,13 +98,13 @@ pub use outcome::reply::{Outcome, Reply};
 pub use ports::calls::{CallAttempts, CallOverview, OldestCall};
 pub use ports::stop::Stop;
 pub use ports::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupStatus, BatchPage, Call, CallError,
-    CallOutcome, ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, CommandCounts, Commands,
-    Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks, Event, EventPage, EventView,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupJob, BackupJobs, BackupStatus, BatchPage,
+    Call, CallError, CallOutcome, ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, CommandCounts,
+    Commands, Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks, Event, EventPage, EventView,
     ExpectedLayout, Fetched, Forwarding, LeaderWait, LeaderWaitKind, LossyDocument, MemberStatus, Misuse, NotReady,
-    Overview, Pair, PeerReport, Pending, Problem, ProblemKind, Read, ReadError, ReadResponse, ReadValue, Reads,
-    Rehearser, Role, Scanned, Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn,
-    Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial,
+    Overview, Pair, PeerReport, Pending, Prefetch, Problem, ProblemKind, Read, ReadError, ReadResponse, ReadValue,
+    Reads, Rehearser, Role, Scanned, Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead,
+    StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial,
     TrialResult,
 };
 pub use security::access::{Permission, upload_name};

@@ -51,8 +51,11 @@ pub mod tiering;
 
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError, Wait};
-pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
+pub use lifecycle::restore::{
+    RESTORE_STAGING, RestoreError, RestoreEvent, RestoreOptions, Restored, backup_catalog, restore,
+};
 pub use lifecycle::supervision::task_group;
+pub use members::level_hold::FILE as LEVEL_HOLD_FILE;
 pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover, salvage};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;

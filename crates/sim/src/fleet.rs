@@ -238,12 +238,15 @@ impl Fleet {
                 retention: BACKUP_RETENTION,
                 snapshot_interval: Duration::from_secs(12),
                 snapshot_log_bytes_min: 32 << 10,
+                scrub_bytes: 1 << 40,
+                copies_offloaded: false,
             });
         // The cache is small, so that most reads of old events reach the bucket.
         let tiering = tier.map(|bucket| node::tiering::Options {
             store: bucket.client(Host(number), &incarnation.environment),
             cache_bytes: 2 << 10,
             block_bytes: 4 << 10,
+            scrub_bytes: 1 << 40,
             deletion_delay: Duration::from_secs(3),
         });
         let process = process(

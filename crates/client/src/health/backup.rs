@@ -7,6 +7,8 @@ use crate::wire::{BackupStatus, ClusterOverview, HealthCode, HealthFinding};
 const AGE_MS_MAX: u64 = 60_000;
 /// The time for which a failure must delay the backup before it is reported. A single retry takes less.
 const FAILING_MS_MIN: u64 = 10_000;
+/// The time after which a failing task is reported although the log is still being uploaded.
+const FAILING_MS_MAX: u64 = 600_000;
 /// The time for which a gap is reported.
 const GAP_REPORTED_MS: u64 = 3_600_000;
 
@@ -33,7 +35,7 @@ pub(super) fn findings(overview: &ClusterOverview) -> Vec<HealthFinding> {
     let (destination, state) = (&backup.destination, describe_backup(backup));
     let is_late = backup.age_ms > backup.error.as_ref().map_or(AGE_MS_MAX, |_| FAILING_MS_MIN);
     match &backup.error {
-        Some(error) if is_late => {
+        Some(error) if is_late || backup.failing_ms > Some(FAILING_MS_MAX) => {
             let cause = format!("the backup to {destination} is failing ({state}): {error}");
             findings.push(HealthFinding::new(HealthCode::BackupLagging, cause));
         }
@@ -51,5 +53,22 @@ pub(super) fn findings(overview: &ClusterOverview) -> Vec<HealthFinding> {
         );
         findings.push(HealthFinding::new(HealthCode::BackupGap, cause));
     }
+    if backup.snapshot_overdue {
+        let age = duration(backup.snapshot_age_ms.unwrap_or_default() / 1000);
+        let reason = backup.error.as_deref().unwrap_or("its upload has not finished");
+        let cause = format!("the backup to {destination} needs a new snapshot, and its newest is {age} old: {reason}");
+        findings.push(HealthFinding::new(HealthCode::BackupSnapshotOverdue, cause));
+    }
+    if backup.damaged_objects > 0 {
+        let count = grouped(backup.damaged_objects);
+        let cause = format!("{count} object(s) of the backup at {destination} cannot be read or repaired");
+        findings.push(HealthFinding::new(HealthCode::BackupDamaged, cause));
+    }
+    findings.extend(
+        backup
+            .losses
+            .iter()
+            .map(|loss| HealthFinding::new(HealthCode::BackupLoss, loss)),
+    );
     findings
 }

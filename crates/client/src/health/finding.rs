@@ -67,7 +67,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::ReplicationStalled | C::EvidenceMissing => Warning,
         C::ClusterPaused | C::BackupLagging | C::BackupGap | C::TieringFailing => Warning,
         C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed | C::TaskFailing => Warning,
-        C::BackupRetrying => Info,
+        C::BackupSnapshotOverdue | C::BackupLoss | C::TieringDamaged => Warning,
+        C::BackupRetrying | C::BackupDamaged => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::RowsUnreadable => Warning,
         C::MigrationBlocked
@@ -86,6 +87,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
 
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
+const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
 const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
      (level 4), or finalize a version that can convert them";
@@ -127,9 +129,9 @@ fn remedy(code: HealthCode) -> &'static str {
             "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md"
         }
         C::ClusterPaused => "check its data, then run `seachange resume`",
-        C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
-        C::BackupGap => "`seachange backup list` shows the entries that can be restored",
-        C::TieringFailing => "see the section on failures in docs/guides/tiered-storage.md",
+        C::BackupLagging | C::BackupRetrying | C::BackupSnapshotOverdue | C::BackupLoss => BACKUP_REMEDY,
+        C::BackupGap | C::BackupDamaged => "`seachange backup verify` shows the entries that can be restored",
+        C::TieringFailing | C::TieringDamaged => "see the section on failures in docs/guides/tiered-storage.md",
         C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",

@@ -20,10 +20,13 @@ pub fn bytes(bytes: f64) -> String {
     }
 }
 
-/// Formats a positive number of seconds as `1h 5s`.
-pub(super) fn duration(seconds: u64) -> String {
+/// Formats a number of seconds as `1h 5s`.
+#[must_use]
+pub fn duration(seconds: u64) -> String {
     let parts = [(seconds / 3600, 'h'), (seconds / 60 % 60, 'm'), (seconds % 60, 's')];
-    let parts = parts.iter().filter(|(count, _)| *count > 0);
+    let parts = parts
+        .iter()
+        .filter(|(count, unit)| *count > 0 || (seconds, *unit) == (0, 's'));
     let parts: Vec<String> = parts.map(|(count, unit)| format!("{count}{unit}")).collect();
     parts.join(" ")
 }

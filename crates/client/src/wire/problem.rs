@@ -45,6 +45,8 @@ impl ErrorBody {
     pub const EXPIRY_SHORTENED: &'static str = "expiry_shortened";
     /// The `reason` if a command used a table that its version does not declare.
     pub const UNDECLARED_TABLE: &'static str = "undeclared_table";
+    /// The `reason` if events in the middle of a stream were lost, and an operator has accepted that.
+    pub const EVENTS_LOST: &'static str = "events_lost";
 }
 
 /// The fields of [`ErrorBody`] that [`Error::Problem`](crate::Error::Problem) contains.

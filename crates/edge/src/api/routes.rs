@@ -21,6 +21,7 @@ use crate::apps::{
     batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, sessions,
     step_preview, transform_package, usage,
 };
+use crate::backup::jobs as backup_jobs;
 use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{
     self, APPLICATION as DOCUMENTS, conversion as collection_conversion, dry_run as collection_dry_run,
@@ -131,6 +132,10 @@ routes! {
     Serving  Bulk     Data     GET    "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field, Within(Read, "{app}", "{table}");
+    Local    Operator Control  POST   "/v1/backup/accept-loss" => backup_jobs::accept_loss, To(Operate);
+    Local    Operator Control  GET    "/v1/backup/jobs" => backup_jobs::show, To(See);
+    Local    Operator Control  POST   "/v1/backup/scrub" => backup_jobs::scrub, To(Operate);
+    Local    Operator Control  POST   "/v1/backup/snapshot" => backup_jobs::snapshot, To(Operate);
     Serving  Operator Control  GET    "/v1/calls" => calls::summary, To(See);
     Serving  Operator Control  POST   "/v1/calls/pause" => calls::pause, Audited(&To(Operate), Operation::PauseCalls);
     Serving  Operator Control  POST   "/v1/calls/resume" => calls::resume, Audited(&To(Operate), Operation::ResumeCalls);

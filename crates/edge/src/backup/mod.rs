@@ -1,4 +1,6 @@
-//! `POST /v1/resume`, and the state of the continuous backup in the status.
+//! `POST /v1/resume`, the jobs of the continuous backup, and its state in the status.
+
+pub(crate) mod jobs;
 
 use axum::Json;
 use client::wire::{BackupStatus, Code, Resumed};
@@ -29,5 +31,9 @@ pub(crate) fn status(api: &Api) -> Option<BackupStatus> {
     status.destination = backup.destination;
     (status.index, status.time_ms) = backup.restorable.map(|(index, time)| (index.0, time.0)).unzip();
     (status.age_ms, status.gap_age_ms, status.error) = (backup.age_ms, backup.gap_age_ms, backup.error);
+    (status.oldest_index, status.oldest_time_ms) = backup.oldest.map(|(index, time)| (index.0, time.0)).unzip();
+    (status.snapshot_age_ms, status.snapshot_overdue) = (backup.snapshot_age_ms, backup.is_snapshot_overdue);
+    (status.verified_age_ms, status.damaged_objects) = (backup.verified_age_ms, backup.damaged_objects);
+    (status.failing_ms, status.losses) = (backup.failing_ms, backup.losses);
     Some(status)
 }

@@ -127,6 +127,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::SplitBrain => HealthCode::SplitBrain,
         ProblemKind::KafkaLimit => HealthCode::KafkaLimitReached,
         ProblemKind::TieringFailing => HealthCode::TieringFailing,
+        ProblemKind::TieringDamaged => HealthCode::TieringDamaged,
         ProblemKind::CallsFailed => HealthCode::CallsFailed,
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
         ProblemKind::TaskFailing => HealthCode::TaskFailing,

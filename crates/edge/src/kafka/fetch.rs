@@ -12,7 +12,7 @@ use kafka::batch;
 use kafka::limits::FETCH_BYTES_MAX;
 use kafka::messages::{AbortedTransaction, Fetch, FetchResponse, FetchedPartition, READ_COMMITTED, TopicRef};
 use machine::kafka::{Code, KafkaError, Record, Source};
-use machine::{Catalog, EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, ReadError};
+use machine::{Catalog, EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, Pending, Prefetch, ReadError};
 
 use super::brokers::{id_of, members};
 use super::connection::{Connection, find};
@@ -20,6 +20,9 @@ use super::fetch_session::SessionPartition;
 use super::{Broker, add};
 use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
 use crate::telemetry::Volume;
+
+/// The time that a fetch without any local records waits for a download, even if the client asks for less.
+const DOWNLOAD_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// The parameters that all partitions of a fetch share.
 #[derive(Clone, Copy)]
@@ -43,9 +46,27 @@ struct Round {
     /// Whether any partition is compacted. Compacted partitions have no stream, so a long poll waits for the next
     /// applied entry instead.
     has_compacted: bool,
+    /// The unfinished downloads of offloaded records. A long poll waits for any of them.
+    downloads: Vec<Pending<'static, ()>>,
+    /// The downloaded blocks that were read. They stay in memory in case the round is repeated.
+    blocks: Vec<Arc<Vec<u8>>>,
 }
 
 impl Round {
+    /// Returns whether a partition can be read now. Waiting for the bucket would delay the other partitions.
+    fn is_readable(&mut self, prefetch: Option<Prefetch>) -> Result<bool, Code> {
+        match prefetch {
+            None => {}
+            Some(Prefetch::Ready(block)) => self.blocks.push(block),
+            Some(Prefetch::Failed(error)) => return Err(read_error_code(&error)),
+            Some(Prefetch::Loading(download)) => {
+                self.downloads.push(download);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns whether the result says that records, offsets or topics do not exist.
     fn is_negative(&self) -> bool {
         let codes = [
@@ -103,7 +124,7 @@ impl Connection {
             ..
         } = &*self.broker;
         let wait = Duration::from_millis(request.wait_ms_max.try_into().unwrap_or(0));
-        let deadline = environment.clock.now() + wait.min(limits.request_time_max);
+        let (started, wait) = (environment.clock.now(), wait.min(limits.request_time_max));
         let bytes_min = u64::try_from(request.bytes_min).unwrap_or(0);
         let options = Options {
             bytes_max: usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX),
@@ -118,7 +139,14 @@ impl Connection {
             let round = self.round(followed, options).await;
             let now = environment.clock.now();
             let has_failed = round.partitions.iter().any(|partition| partition.code != Code::NONE);
-            let has_enough = round.backlog_bytes.saturating_add(round.bytes as u64) >= bytes_min;
+            let awaits_bucket = round.bytes == 0 && !round.downloads.is_empty();
+            let deadline = started
+                + if awaits_bucket {
+                    wait.max(DOWNLOAD_WAIT_MIN)
+                } else {
+                    wait
+                };
+            let has_enough = !awaits_bucket && round.backlog_bytes.saturating_add(round.bytes as u64) >= bytes_min;
             if has_failed || has_enough || options.preferred_replica.is_some() || now >= deadline {
                 // Only an up-to-date, connected node may give a negative result.
                 if !round.is_negative() {
@@ -134,6 +162,9 @@ impl Connection {
                 .into_iter()
                 .map(|(stream, end)| cluster.events_beyond(stream, end))
                 .collect();
+            for download in round.downloads {
+                news.push(download);
+            }
             if round.has_compacted || news.is_empty() {
                 news.push(cluster.applied(applied.next()));
             }
@@ -203,6 +234,9 @@ impl Connection {
         };
         let left = options.bytes_max.saturating_sub(round.bytes);
         if options.preferred_replica.is_none() && from < end && (round.bytes == 0 || left > 0) {
+            if !round.is_readable(broker.topics.prefetch(&stream, from))? {
+                return Ok(fetched);
+            }
             let capacity = left.min(requested.bytes_max.try_into().unwrap_or(0));
             let mut batches = broker.batches(source, &stream, from..end, capacity.max(1)).await?;
             let (next, records) = batch::truncate(&mut batches, end).unwrap_or((end, 0));
@@ -323,6 +357,8 @@ impl Broker {
 pub(super) fn read_error_code(error: &ReadError) -> Code {
     match error {
         ReadError::EventsTrimmed { .. } => Code::OFFSET_OUT_OF_RANGE,
+        // With OFFSET_OUT_OF_RANGE, a consumer would silently jump to the start or the end.
+        ReadError::EventsLost { .. } => Code::CORRUPT_MESSAGE,
         ReadError::EventVersionUnserved { .. } => Code::UNSUPPORTED_FOR_MESSAGE_FORMAT,
         _ => Code::KAFKA_STORAGE_ERROR,
     }

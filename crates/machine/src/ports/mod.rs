@@ -1,6 +1,7 @@
 //! The interfaces of the state machine, as traits that other crates implement.
 
 mod applications;
+mod backup;
 pub(crate) mod calls;
 mod cluster;
 mod commands;
@@ -15,18 +16,19 @@ mod streams;
 mod topics;
 
 pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misuse, Pair, Trap};
+pub use backup::{BackupJob, BackupJobs, BackupStatus};
 pub use cluster::{Cluster, Pending};
 pub use commands::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, Forwarding, StageTimes, SubmitError, TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
 pub use overview::{
-    BackupStatus, CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem,
-    ProblemKind, Role, Status, TimerBacklog,
+    CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem, ProblemKind,
+    Role, Status, TimerBacklog,
 };
 pub use reads::{ClientStatePage, Consistency, ExpectedLayout, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
 pub use state::{Event, EventView, StateError, StateRead, StateTxn};
 pub use streams::{BatchPage, ChangePage, ChangesFrom, ChangesRequest, EventPage, StreamStatus, Streams, TableChange};
-pub use topics::{Fetched, Topics};
+pub use topics::{Fetched, Prefetch, Topics};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::backup::{BackupJob, BackupJobs, BackupStatus};
 use super::{Pending, SubmitError};
 use crate::calls::model::CallId;
 use crate::migration::model::assessment::Finding;
@@ -80,29 +81,6 @@ pub struct Status {
     pub elections: u64,
 }
 
-/// The state of the continuous backup, as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BackupStatus {
-    /// The destination's URL.
-    pub destination: String,
-    /// The last entry that can be restored, and its log time.
-    pub restorable: Option<(Index, crate::TimeMs)>,
-    /// The log time of the node's last applied entry, at which the retention window ends.
-    pub log_time: crate::TimeMs,
-    /// The time since the backup last contained every entry that the node had applied, or since the node started.
-    pub age_ms: u64,
-    /// The time since this node last had to leave out entries.
-    pub gap_age_ms: Option<u64>,
-    /// The last error, if an upload or a deletion is failing.
-    pub error: Option<String>,
-    /// The number of times that this node has left out entries since it started.
-    pub gaps: u64,
-    /// The number of failed attempts since the node started.
-    pub failures: u64,
-    /// The bytes that the node has uploaded since it started.
-    pub uploaded_bytes: u64,
-}
-
 /// A problem with the cluster's data or service that needs an operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -144,6 +122,8 @@ pub enum ProblemKind {
     KafkaLimit,
     /// A node cannot use the bucket of tiered storage.
     TieringFailing,
+    /// Offloaded objects are missing, damaged or undecryptable, and could not be repaired.
+    TieringDamaged,
     /// An application has failed calls.
     CallsFailed,
     /// Pending calls are paused, cannot be sent, or are old.
@@ -304,6 +284,10 @@ pub trait Overview: Send + Sync {
 
     /// Returns the state of the continuous backup, if this node writes one.
     fn backup(&self) -> Option<BackupStatus> {
+        None
+    }
+    /// Requests a job of the leader if one is given, and returns the state of all. Returns `None` if no bucket is configured for it.
+    fn backup_jobs(&self, _request: Option<BackupJob>) -> Option<BackupJobs> {
         None
     }
     /// Returns whether the cluster was restored from a continuous backup, and has not been resumed.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -18,6 +19,15 @@ pub enum Fetched {
     Records(Vec<(Offset, Option<Record>)>),
 }
 
+/// The state of the download of offloaded records.
+pub enum Prefetch {
+    /// The records can be read without waiting, for as long as this block is held.
+    Ready(Arc<Vec<u8>>),
+    /// The future completes when the state may have changed.
+    Loading(Pending<'static, ()>),
+    Failed(ReadError),
+}
+
 /// Access to streams as Kafka partitions. A stream that has never been written is empty.
 pub trait Topics: Send + Sync {
     /// Returns the in-memory state, and the index that it reflects. The partitions' transactions in it are at least as
@@ -31,6 +41,10 @@ pub trait Topics: Send + Sync {
     fn near(&self, stream: &str, time: TimeMs) -> Offset;
     /// Reads about `bytes_max` bytes of records, starting at `from`. Returns at least one record if any exists.
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>>;
+    /// Starts to download the records at `from`. Returns `None` if they are on the local disk.
+    fn prefetch(&self, _stream: &str, _from: Offset) -> Option<Prefetch> {
+        None
+    }
     /// Estimates the size of the records from `from` to the end of a stream.
     fn bytes_from(&self, stream: &str, from: Offset) -> u64;
     /// Returns the aborted transactions that overlap `offsets`, in the order of their markers.

@@ -1,6 +1,6 @@
 //! Typed access to the objects of a backup destination. Every operation has a timeout.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use environment::objects::{ObjectError, ObjectStore, Operation};
 use environment::{BoxFuture, Environment, timeout};
 use machine::{ClusterId, Index};
 
+use super::error::conclusive;
 use super::names::{DONE, Epoch, History, PageName, SegmentName, SnapshotName, parse_cluster};
 use super::objects::{Manifest, Page};
 use super::{Error, Inventory};
-use crate::storage::error::StorageError;
 
 /// The timeout of a request that transfers at most one page or chunk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -25,13 +25,34 @@ const SMALL_OBJECT_BYTES_MAX: usize = 256 << 20;
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     environment: Environment,
+    /// The number of times that the start of a download is repeated.
+    retries: u32,
 }
 
 impl Bucket {
     #[must_use]
     pub fn new(environment: &Environment, store: Arc<dyn ObjectStore>) -> Bucket {
         let environment = environment.clone();
-        Bucket { store, environment }
+        Bucket {
+            store,
+            environment,
+            retries: 0,
+        }
+    }
+
+    /// Lets downloads outlast an outage of a few seconds. Otherwise, a task that reads hundreds of objects might never finish.
+    pub(crate) fn with_retries(self) -> Bucket {
+        Bucket { retries: 4, ..self }
+    }
+
+    async fn open<'a, T>(&self, key: &str, operation: impl Fn() -> Operation<'a, T>) -> Result<T, Error> {
+        for _ in 0..self.retries {
+            if let Ok(result) = conclusive(self.run(key, REQUEST_TIMEOUT, operation()).await) {
+                return result;
+            }
+            self.environment.sleep(Duration::from_secs(1)).await;
+        }
+        self.run(key, REQUEST_TIMEOUT, operation()).await
     }
 
     pub(super) fn environment(&self) -> &Environment {
@@ -45,6 +66,10 @@ impl Bucket {
             key: key.to_owned(),
             error,
         })
+    }
+
+    pub(crate) fn store(&self) -> &Arc<dyn ObjectStore> {
+        &self.store
     }
 
     /// Returns the clusters that have a directory, which may be empty.
@@ -104,6 +129,19 @@ impl Bucket {
         })
     }
 
+    /// Adds the snapshots that have no manifest. Their objects may still be complete, which a restore finds out.
+    ///
+    /// # Errors
+    /// The destination cannot be listed.
+    pub async fn with_unfinished(&self, mut epochs: Vec<Inventory>) -> Result<Vec<Inventory>, Error> {
+        for Inventory { history, snapshots, .. } in &mut epochs {
+            snapshots.extend(self.snapshot_files(*history).await?);
+            snapshots.sort_unstable();
+            snapshots.dedup();
+        }
+        Ok(epochs)
+    }
+
     /// Lists a directory, and ignores objects whose names `parse` rejects. Those are never deleted either.
     async fn names<T>(
         &self,
@@ -150,9 +188,49 @@ impl Bucket {
         self.names(&directory, None, SnapshotName::parse).await
     }
 
-    pub(super) async fn segments(&self, history: History) -> Result<Vec<SegmentName>, Error> {
+    /// Returns the segments and state files, with their stored sizes.
+    pub(super) async fn segments(&self, history: History) -> Result<BTreeMap<SegmentName, u64>, Error> {
         let directory = history.directory(SegmentName::DIRECTORY);
-        self.names(&directory, None, SegmentName::parse).await
+        let sizes = self.run(&directory, LONG_TIMEOUT, self.store.sizes(&directory)).await?;
+        let parse = |(key, bytes): (String, u64)| {
+            Some((
+                SegmentName::parse(key.strip_prefix(&directory)?.strip_prefix('/')?)?,
+                bytes,
+            ))
+        };
+        Ok(sizes.into_iter().filter_map(parse).collect())
+    }
+
+    /// Returns the stored size of a snapshot without its segments and state files, or zero if it is missing.
+    pub(super) async fn snapshot_bytes(&self, history: History, snapshot: SnapshotName) -> Result<u64, Error> {
+        let (directory, key) = (history.directory(SnapshotName::DIRECTORY), snapshot.key(history));
+        let sizes = self.run(&directory, LONG_TIMEOUT, self.store.sizes(&directory)).await?;
+        Ok(sizes.into_iter().find(|listed| listed.0 == key).unwrap_or_default().1)
+    }
+
+    /// Returns the keys of a snapshot's objects.
+    ///
+    /// # Errors
+    /// Its manifest cannot be read.
+    pub async fn keys_of(&self, history: History, snapshot: SnapshotName) -> Result<Vec<String>, Error> {
+        let segments = self
+            .manifest(history, snapshot)
+            .await?
+            .segments
+            .into_iter()
+            .map(|it| it.key(history));
+        Ok(segments
+            .chain([snapshot.key(history), snapshot.manifest_key(history)])
+            .collect())
+    }
+
+    /// Lists the newest snapshot of an epoch, and the pages after it.
+    pub(super) async fn newest(&self, history: History) -> Result<Inventory, Error> {
+        let snapshot = self.snapshots(history).await?.pop();
+        let pages = self
+            .pages(history, snapshot.map(|it| it.index).unwrap_or_default())
+            .await?;
+        Ok(Inventory::new(history, Vec::from_iter(snapshot), pages))
     }
 
     pub(super) async fn page(&self, history: History, name: PageName) -> Result<Page, Error> {
@@ -166,15 +244,15 @@ impl Bucket {
 
     /// Fails if an object is missing or cannot be decrypted. Reads only its start.
     pub(super) async fn require_readable(&self, key: &str) -> Result<(), Error> {
-        self.run(key, REQUEST_TIMEOUT, self.store.download(key)).await.map(drop)
+        self.open(key, || self.store.download(key)).await.map(drop)
     }
 
     /// Returns whether an object is encrypted with the key that new objects get.
     pub(super) async fn has_current_key(&self, key: &str) -> Result<bool, Error> {
-        self.run(key, REQUEST_TIMEOUT, self.store.has_current_key(key)).await
+        self.open(key, || self.store.has_current_key(key)).await
     }
 
-    async fn get(&self, key: &str) -> Result<Vec<u8>, Error> {
+    pub(super) async fn get(&self, key: &str) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
         let append = |chunk: Vec<u8>| {
             if bytes.len() + chunk.len() > SMALL_OBJECT_BYTES_MAX {
@@ -193,25 +271,11 @@ impl Bucket {
         key: &str,
         mut receive: impl FnMut(Vec<u8>) -> Result<(), Error> + Send,
     ) -> Result<(), Error> {
-        let mut download = self.run(key, REQUEST_TIMEOUT, self.store.download(key)).await?;
+        let mut download = self.open(key, || self.store.download(key)).await?;
         while let Some(chunk) = self.run(key, REQUEST_TIMEOUT, download.read()).await? {
             receive(chunk)?;
         }
         Ok(())
-    }
-
-    /// Copies an object to a new file, and syncs the file. Blocks while it writes.
-    pub(super) async fn download(&self, key: &str, path: &Path) -> Result<(), Error> {
-        let failed = |error| Error::from(StorageError::file(path, error));
-        let file = self.environment.disk.create_new(path).map_err(failed)?;
-        let mut at = 0;
-        let write = |chunk: Vec<u8>| {
-            file.write_all_at(&chunk, at).map_err(failed)?;
-            at += chunk.len() as u64;
-            Ok(())
-        };
-        self.read(key, write).await?;
-        file.sync_data().map_err(failed)
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Error> {

@@ -17,6 +17,9 @@ pub enum Error {
     /// An entry could not be applied, or produced a different digest than it did in production.
     #[error("{0}")]
     Replay(String),
+    /// A log page is lost, or no snapshot leads to the target.
+    #[error("{0}")]
+    Incomplete(String),
     /// The local disk failed.
     #[error(transparent)]
     Storage(StorageError),
@@ -28,8 +31,13 @@ impl Error {
         match self {
             Error::Object { error, .. } => matches!(error, ObjectError::Unavailable(_)),
             Error::Storage(_) => true,
-            Error::Conflict(_) | Error::Target(_) | Error::Replay(_) => false,
+            Error::Conflict(_) | Error::Target(_) | Error::Replay(_) | Error::Incomplete(_) => false,
         }
+    }
+
+    /// Returns whether an object is missing or damaged.
+    pub(super) fn is_loss(&self) -> bool {
+        matches!(self, Error::Object { error, .. } if error.is_loss())
     }
 
     pub(super) fn damaged(key: &str, reason: impl ToString) -> Error {
@@ -46,5 +54,13 @@ where
 {
     fn from(error: E) -> Error {
         Error::Storage(error.into())
+    }
+}
+
+/// Returns a transient error as the outer result, and an error about the backup's contents as the inner one.
+pub(super) fn conclusive<T>(result: Result<T, Error>) -> Result<Result<T, Error>, Error> {
+    match result {
+        Err(error) if error.is_transient() => Err(error),
+        result => Ok(result),
     }
 }

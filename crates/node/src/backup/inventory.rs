@@ -1,6 +1,6 @@
 //! The states that can be restored from one epoch's objects, computed from their names alone.
 
-use machine::{Index, TimeMs};
+use machine::{Index, Term, TimeMs};
 
 use super::names::{History, PageName, SnapshotName};
 
@@ -69,9 +69,17 @@ impl Inventory {
     /// Returns the last entry in the backup, even if no snapshot leads to it.
     #[must_use]
     pub fn last_entry(&self) -> Index {
-        let snapshots = self.snapshots.iter().map(|snapshot| snapshot.index);
-        let pages = self.pages.iter().map(|page| page.last);
-        snapshots.chain(pages).max().unwrap_or_default()
+        self.end().0
+    }
+
+    /// Like [`Inventory::last_entry`], with the entry's term.
+    #[must_use]
+    pub fn end(&self) -> (Index, Term) {
+        let snapshots = self.snapshots.iter().map(|snapshot| (snapshot.index, snapshot.term));
+        snapshots
+            .chain(self.pages.iter().map(|page| (page.last, page.term)))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the latest log time in the backup.

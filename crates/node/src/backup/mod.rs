@@ -5,14 +5,18 @@
 
 pub(crate) mod audit_task;
 mod bucket;
+pub mod catch_up;
+mod contents;
 mod entries;
 mod error;
 mod inventory;
 mod names;
+pub(crate) mod notes;
 mod objects;
 mod page_reader;
 pub(crate) mod pause;
 pub mod restore;
+pub(crate) mod scrub;
 pub(crate) mod upload;
 
 pub use bucket::Bucket;
@@ -22,4 +26,4 @@ pub use names::{Epoch, History, PageName, SnapshotName};
 pub use objects::Page;
 pub use page_reader::PageReader;
 pub use pause::{MARKER_FILE as PAUSE_FILE, begin as begin_pause};
-pub use upload::Options;
+pub use upload::{DESTINATION_FILE, Options};

@@ -5,6 +5,7 @@ use std::fmt;
 
 use machine::log::codec::Codec;
 use machine::{Catalog, ClusterId, Index, Offset, Term, TimeMs, record};
+use store::snapshot::SegmentExtent;
 use store::state::files::StateFile;
 
 /// The suffix of a snapshot's manifest, which is written last and marks the snapshot as complete.
@@ -20,10 +21,11 @@ pub struct Epoch {
 }
 
 impl Epoch {
-    fn of(catalog: &Catalog) -> Epoch {
-        let recovery = catalog.cluster.members.recoveries.last();
+    /// Returns the epoch that follows a cluster's `recoveries`.
+    pub(super) fn after(recoveries: &[machine::Recovered]) -> Epoch {
+        let recovery = recoveries.last();
         Epoch {
-            number: catalog.epoch(),
+            number: recoveries.len() as u64 + 1,
             recovery: recovery.map_or(0, |recovery| crc32c::crc32c(&recovery.to_bytes())),
         }
     }
@@ -65,7 +67,7 @@ impl History {
     pub fn of(catalog: &Catalog) -> History {
         History {
             cluster: catalog.cluster.id,
-            epoch: Epoch::of(catalog),
+            epoch: Epoch::after(&catalog.cluster.members.recoveries),
         }
     }
 
@@ -99,7 +101,8 @@ pub struct PageName {
 impl PageName {
     pub(super) const DIRECTORY: &str = "log";
 
-    pub(super) fn key(&self, history: History) -> String {
+    #[must_use]
+    pub fn key(&self, history: History) -> String {
         format!("{}/{self}", history.directory(Self::DIRECTORY))
     }
 
@@ -162,7 +165,8 @@ impl SnapshotName {
         SnapshotName { upload, ..self }
     }
 
-    pub(super) fn key(&self, history: History) -> String {
+    #[must_use]
+    pub fn key(&self, history: History) -> String {
         format!("{}/{self}", history.directory(Self::DIRECTORY))
     }
 
@@ -218,6 +222,16 @@ impl SegmentName {
             stream: Self::STATE.to_owned(),
             base: Offset(file.bytes),
             digest: file.hash,
+            index: snapshot.index,
+            upload: snapshot.upload,
+        }
+    }
+
+    pub fn of_segment(stream: &str, segment: &SegmentExtent, snapshot: SnapshotName) -> SegmentName {
+        SegmentName {
+            stream: stream.to_owned(),
+            base: segment.base,
+            digest: segment.digest,
             index: snapshot.index,
             upload: snapshot.upload,
         }

@@ -91,25 +91,24 @@ impl Manifest {
     }
 }
 
-fn seal(format: &Format, value: &impl Codec) -> Vec<u8> {
+pub(super) fn seal(format: &Format, value: &impl Codec) -> Vec<u8> {
     let mut bytes = format.prefix().to_vec();
     value.encode(&mut bytes);
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     bytes
 }
 
-fn unseal<T: Codec>(format: &Format, key: &str, bytes: &[u8]) -> Result<T, Error> {
-    match format.check(bytes, Path::new(key)) {
-        Err(newer @ store::format::Error::Newer { .. }) => return Err(newer.into()),
-        Err(_) => return Err(Error::damaged(key, format!("it is not a {}", format.name))),
-        Ok(()) => {}
-    }
-    match bytes.split_last_chunk() {
-        Some((content, checksum)) if crc32c::crc32c(content) == u32::from_le_bytes(*checksum) => {
-            let body = content.get(Format::PREFIX_BYTES..).unwrap_or_default();
-            T::from_bytes(body).map_err(|error| Error::damaged(key, error))
-        }
-        Some(_) | None => Err(Error::damaged(key, "its checksum does not match")),
+pub(super) fn unseal<T: Codec>(format: &Format, key: &str, bytes: &[u8]) -> Result<T, Error> {
+    // The checksum comes first, so that a flipped bit in the format number is not taken for a later format.
+    let sealed = bytes
+        .split_last_chunk()
+        .filter(|(content, checksum)| crc32c::crc32c(content) == u32::from_le_bytes(**checksum));
+    let (content, _) = sealed.ok_or_else(|| Error::damaged(key, "its checksum does not match"))?;
+    match format.check(content, Path::new(key)) {
+        Err(newer @ store::format::Error::Newer { .. }) => Err(newer.into()),
+        Err(_) => Err(Error::damaged(key, format!("it is not a {}", format.name))),
+        Ok(()) => T::from_bytes(content.get(Format::PREFIX_BYTES..).unwrap_or_default())
+            .map_err(|error| Error::damaged(key, error)),
     }
 }
 

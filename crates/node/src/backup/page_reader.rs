@@ -7,6 +7,7 @@ use futures::stream::BoxStream;
 use machine::{Index, Term};
 use store::log::Record;
 
+use super::error::conclusive;
 use super::names::{History, PageName};
 use super::{Bucket, Error, Page};
 
@@ -15,7 +16,11 @@ const READ_AHEAD: usize = 8;
 
 /// A reader of consecutive pages.
 pub struct PageReader {
-    pages: BoxStream<'static, Result<Page, Error>>,
+    pages: BoxStream<'static, (PageName, Result<Page, Error>)>,
+    /// The last entry and the error of each unreadable page that other pages have not replaced yet.
+    unreadable: Vec<(Index, Error)>,
+    /// Every unreadable page so far, with its error.
+    pub(super) failures: Vec<(PageName, String)>,
     /// The last entry that was returned, and its term.
     position: (Index, Term),
     /// The returned records that a later page may repeat. Invariant: they are consecutive, and end at `position`.
@@ -29,22 +34,47 @@ impl PageReader {
         let bucket = bucket.clone();
         let download = move |name| {
             let bucket = bucket.clone();
-            async move { bucket.page(history, name).await }
+            async move { (name, bucket.page(history, name).await) }
         };
         PageReader {
             pages: futures::stream::iter(pages).map(download).buffered(READ_AHEAD).boxed(),
             position: start,
+            unreadable: Vec::new(),
+            failures: Vec::new(),
             recent: VecDeque::new(),
+        }
+    }
+
+    /// Reads the remaining pages, which must not disagree with the returned ones.
+    pub(super) async fn require_agreement(&mut self) -> Result<(), Error> {
+        loop {
+            match conclusive(self.next().await)? {
+                Ok(Some(_)) => {}
+                Err(conflict @ Error::Conflict(_)) => return Err(conflict),
+                Ok(None) | Err(_) => return Ok(()),
+            }
         }
     }
 
     /// Returns the next page that has new records, without the records that were already returned.
     ///
     /// # Errors
-    /// A page cannot be read, or disagrees with an earlier one.
+    /// No readable page has the next entry, or a page disagrees with an earlier one.
     pub async fn next(&mut self) -> Result<Option<Page>, Error> {
-        while let Some(mut page) = self.pages.next().await.transpose()? {
+        while let Some((name, page)) = self.pages.next().await {
             let (index, term) = self.position;
+            self.unreadable.retain(|(last, _)| *last > index);
+            if name.previous() > index && !self.unreadable.is_empty() {
+                break;
+            }
+            let mut page = match conclusive(page)? {
+                Ok(page) => page,
+                Err(error) => {
+                    self.failures.push((name, error.to_string()));
+                    self.unreadable.push((name.last, error));
+                    continue;
+                }
+            };
             while self.recent.front().is_some_and(|record| record.index < page.name.first) {
                 self.recent.pop_front();
             }
@@ -65,6 +95,7 @@ impl PageReader {
                 return Ok(Some(page));
             }
         }
-        Ok(None)
+        let needed = self.unreadable.drain(..).find(|(last, _)| *last > self.position.0);
+        needed.map_or(Ok(None), |(_, error)| Err(error))
     }
 }

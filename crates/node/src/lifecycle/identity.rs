@@ -94,8 +94,8 @@ fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), 
     let restore_paths = [data.join(RESTORE_STAGING), state_directory(data, 0)];
     if entries.iter().any(|entry| restore_paths.contains(&entry.path)) {
         return Err(StartError::Store(format!(
-            "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
-             then restore again or join a cluster",
+            "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Run it again \
+             to continue, or empty the directory to join a cluster",
             data.display()
         )));
     }

@@ -5,6 +5,7 @@
 //! records the hold in a file that earlier releases ignore, and registers the hold again after its next upgrade.
 
 use std::io;
+use std::path::Path;
 
 use machine::{Catalog, Level, NodeId};
 use tracing::warn;
@@ -13,7 +14,7 @@ use crate::background::{Proposer, StateWatch};
 use crate::state::lifecycle::Lifecycle;
 
 /// The file that contains the held level, as a decimal number.
-const FILE: &str = "level-hold";
+pub const FILE: &str = "level-hold";
 const FILE_BYTES_MAX: usize = 16;
 
 /// A node's record of the level that was held when the node last ran a binary that supports a higher one.
@@ -44,13 +45,18 @@ impl SavedHold {
     fn write(self, lifecycle: &Lifecycle) -> io::Result<()> {
         let (disk, path) = (lifecycle.disk(), lifecycle.data().join(FILE));
         if let Some(level) = self.0 {
-            return disk.write_whole(&path, level.0.to_string().as_bytes());
+            return save(&**disk, lifecycle.data(), level);
         }
         if disk.exists(&path)? {
             disk.remove_file(&path)?;
         }
         disk.sync_dir(lifecycle.data())
     }
+}
+
+/// Durably records a hold on `level` in a data directory.
+pub fn save(disk: &(dyn environment::Disk + 'static), data: &Path, level: Level) -> io::Result<()> {
+    disk.write_whole(&data.join(FILE), level.0.to_string().as_bytes())
 }
 
 fn read_level(lifecycle: &Lifecycle) -> io::Result<Option<Level>> {

@@ -681,8 +681,11 @@ impl Overview for Handle {
     }
 
     fn backup(&self) -> Option<machine::BackupStatus> {
-        let progress = self.backup.as_ref().filter(|_| !self.applied_state.is_paused())?;
-        Some(progress.status(self.metrics.clock.now(), self.applied_state.time()))
+        self.backup_status()
+    }
+
+    fn backup_jobs(&self, request: Option<machine::BackupJob>) -> Option<machine::BackupJobs> {
+        self.request_backup_job(request)
     }
 
     fn is_paused(&self) -> bool {

@@ -55,54 +55,9 @@ impl Observed {
         self.timers_part(page);
         self.maintenance_part(page);
         self.migrations_part(page);
-        self.backup_part(page);
+        self.handle.backup_metrics(page);
         self.handle.tiering_metrics(page);
         self.handle.call_metrics(page);
-    }
-
-    fn backup_part(&self, page: &mut Page) {
-        let help = "1 while a restored cluster waits for `seachange resume`.";
-        page.gauge("seachange_paused", help)
-            .is(u64::from(self.handle.applied_state.is_paused()));
-        let status = machine::Overview::backup(&*self.handle);
-        let status = status.as_ref();
-        let index = status.map(|status| status.restorable.map_or(0, |(index, _)| index.0) as f64);
-        let age = status.map(|status| Duration::from_millis(status.age_ms).as_secs_f64());
-        for (name, help, value) in [
-            (
-                "seachange_backup_index",
-                "The last entry that can be restored from the continuous backup.",
-                index,
-            ),
-            (
-                "seachange_backup_age_seconds",
-                "Time since the continuous backup last contained every entry that this node had applied.",
-                age,
-            ),
-        ] {
-            let mut samples = page.gauge(name, help);
-            value.into_iter().for_each(|value| samples.is(value));
-        }
-        for (name, help, value) in [
-            (
-                "seachange_backup_uploaded_bytes_total",
-                "Bytes that this node has uploaded, before encryption.",
-                status.map(|it| it.uploaded_bytes),
-            ),
-            (
-                "seachange_backup_failures_total",
-                "Failed attempts to upload, list or delete objects.",
-                status.map(|it| it.failures),
-            ),
-            (
-                "seachange_backup_gaps_total",
-                "Times that entries were purged before this node could upload them, or that it found objects missing or unreadable.",
-                status.map(|it| it.gaps),
-            ),
-        ] {
-            let mut samples = page.counter(name, help);
-            value.into_iter().for_each(|value| samples.is(value));
-        }
     }
 
     fn migrations_part(&self, page: &mut Page) {

@@ -1,6 +1,7 @@
 //! The interfaces that a running node serves: [`machine::Cluster`] for the client-facing servers, the peer port, and
 //! the metrics page.
 
+mod backup;
 mod calls;
 pub(crate) mod handle;
 mod member_status;

@@ -21,6 +21,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     }
     problems.extend(handle.vitals.problems(handle.metrics.clock.now()));
     problems.extend(handle.tiering_problem(summary));
+    problems.extend(handle.tiering_damage());
     problems.extend(handle.call_problems(summary));
     if let Some(work) = handle.disk_space.blocked_work() {
         let name = catalog.node_name(handle.node);

@@ -1,5 +1,7 @@
 //! The parts of tiered storage that a node serves: its health, its metrics, and offloaded blocks for backups.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use environment::metrics::Page;
 use machine::tiering::State;
@@ -9,7 +11,7 @@ use store::streams::tiering::BlockRef;
 use super::handle::Handle;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::state::applied_state::AppliedSummary;
-use crate::tiering::offloaded_in_snapshot;
+use crate::tiering::{LostEvents, offloaded_in_snapshot};
 
 impl Handle {
     /// Returns the objects to which a snapshot refers. A backup stores each under its key.
@@ -39,7 +41,12 @@ impl Handle {
         let found = self.applied_state.tiering().block_with_key(self.cluster, key);
         let block = found.and_then(|(segment, number)| BlockRef::new(segment, number));
         let deleted = || ReadError::UnknownSnapshot(format!("the cluster has no offloaded object {key:?}"));
-        let object = self.tier.load(&block.ok_or_else(deleted)?).await?;
+        let block = block.ok_or_else(deleted)?;
+        let (mut object, bytes) = (self.tier.load(&block).await?, block.block().bytes as usize);
+        // The client expects the listed size, also of a tombstone.
+        if object.len() < bytes {
+            std::sync::Arc::make_mut(&mut object).resize(bytes, 0);
+        }
         let rest = usize::try_from(from).ok().and_then(|from| object.get(from..));
         let chunk = rest.unwrap_or_default().chunks(SNAPSHOT_CHUNK_BYTES).next();
         Ok(Bytes::copy_from_slice(chunk.unwrap_or_default()))
@@ -60,14 +67,56 @@ impl Handle {
         Some(ProblemKind::TieringFailing.with(format!("node {name} {failure}")))
     }
 
+    pub(super) fn tiering_damage(&self) -> Option<Problem> {
+        const LISTED_MAX: usize = 5;
+        let blocks = Some(self.tier.damaged_blocks()).filter(|blocks| !blocks.is_empty() && self.group.is_leader())?;
+        let ranges = LostEvents::merged(blocks.iter().map(LostEvents::of_block).collect());
+        let mut listed: Vec<_> = ranges.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+        listed.extend((ranges.len() > LISTED_MAX).then(|| format!("and {} more ranges", ranges.len() - LISTED_MAX)));
+        Some(ProblemKind::TieringDamaged.with(format!(
+            "{} offloaded object(s) are missing, damaged or undecryptable, so these events cannot be read: {}",
+            blocks.len(),
+            listed.join(", ")
+        )))
+    }
+
+    fn tiering_scrub_metrics(&self, page: &mut Page) {
+        let (status, now) = (self.tier.status(), self.metrics.clock.wall_ms());
+        let verified = status.findings.lock().verified;
+        for (name, help, value) in [
+            (
+                "seachange_tiering_damaged_objects",
+                "Offloaded objects that cannot be read or repaired. Reported only by the leader.",
+                Some(self.tier.damaged_blocks().len() as u64),
+            ),
+            (
+                "seachange_tiering_verified_age_seconds",
+                "Time since the start of the last scrub that read every offloaded object. Reported only by the leader.",
+                verified.map(|time| now.saturating_sub(time.0) / 1000),
+            ),
+            (
+                "seachange_tiering_uncopied_bytes",
+                "Size of the offloaded objects that await their copy to the backup. Reported only by the leader.",
+                Some(status.uncopied_bytes.load(Ordering::Relaxed)),
+            ),
+        ] {
+            let mut samples = page.gauge(name, help);
+            value
+                .filter(|_| self.group.is_leader())
+                .into_iter()
+                .for_each(|value| samples.is(value));
+        }
+    }
+
     pub(super) fn tiering_metrics(&self, page: &mut Page) {
         let summary = self.applied_state.summary();
         let state = &summary.tiering;
         let names = self.streams.ends().into_iter().map(|(name, _)| name);
-        let (mut local, mut pending) = (0, 0);
+        let (mut local, mut pending, pinned) = (0, 0, self.streams.pinned_bytes());
         for (stream, _) in summary.catalog.tiered_streams(names) {
             let (segments, offloaded_end) = (self.streams.local_segments(&stream), state.offloaded_end(&stream));
             local += segments.iter().map(|segment| segment.bytes).sum::<u64>();
+            local += pinned.get(&stream).unwrap_or(&0);
             let closed = segments.iter().rev().skip(1);
             let waiting = closed.take_while(|segment| segment.base >= offloaded_end);
             pending += waiting.map(|segment| segment.bytes).sum::<u64>();
@@ -112,6 +161,7 @@ impl Handle {
         ] {
             page.gauge(name, help).is(value);
         }
+        self.tiering_scrub_metrics(page);
         self.tiering_counters(page);
     }
 
@@ -132,6 +182,11 @@ impl Handle {
                 "seachange_tiering_failures_total",
                 "Failed attempts to probe the bucket, or to upload, read, verify or delete segments.",
                 &status.failures,
+            ),
+            (
+                "seachange_tiering_repairs_total",
+                "Missing or damaged offloaded objects that this node has uploaded again.",
+                &status.repairs,
             ),
         ] {
             page.counter(name, help).is(counter.get());

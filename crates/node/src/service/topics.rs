@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use machine::kafka::{Aborted, State, Transaction};
-use machine::{Fetched, Index, NodeId, Offset, Pending, ReadError, Role, TimeMs, Topics};
+use machine::{Fetched, Index, NodeId, Offset, Pending, Prefetch, ReadError, Role, TimeMs, Topics};
 
 use super::handle::Handle;
 
@@ -36,6 +36,10 @@ impl Topics for Handle {
 
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>> {
         Box::pin(self.readers.fetch(stream, from, bytes_max))
+    }
+
+    fn prefetch(&self, stream: &str, from: Offset) -> Option<Prefetch> {
+        Some(self.tier.prefetch(&self.streams.remote_block(stream, from)?))
     }
 
     fn bytes_from(&self, stream: &str, from: Offset) -> u64 {

@@ -98,14 +98,33 @@ pub struct MaintenanceCounts {
 /// A guard that keeps stream segments from being deleted.
 pub(crate) struct SegmentHold {
     listing: Option<store::streams::Listing>,
+    pinned: Option<store::streams::Pinned>,
     applier: mpsc::UnboundedSender<ApplierMessage>,
+}
+
+impl SegmentHold {
+    /// Releases all segments except those that are pinned.
+    pub fn restrict_to(&mut self, pinned: store::streams::Pinned) {
+        (self.pinned, self.listing) = (Some(pinned), None);
+        self.remove_released();
+    }
+
+    /// Releases one pinned segment.
+    pub fn release(&self, path: &std::path::Path) {
+        self.pinned.iter().for_each(|pinned| pinned.release(path));
+        self.remove_released();
+    }
+
+    fn remove_released(&self) {
+        // The applier may have stopped.
+        self.applier.send(ApplierMessage::ListingReleased).ok();
+    }
 }
 
 impl Drop for SegmentHold {
     fn drop(&mut self) {
-        drop(self.listing.take());
-        // The applier may have stopped.
-        self.applier.send(ApplierMessage::ListingReleased).ok();
+        (self.pinned, self.listing) = (None, None);
+        self.remove_released();
     }
 }
 
@@ -302,7 +321,11 @@ impl Maintenance {
     pub(crate) async fn hold_segments(&self) -> Result<SegmentHold, StorageError> {
         let listing = Some(self.ask_applier(ApplierMessage::Listing).await?);
         let applier = self.0.applier.clone();
-        Ok(SegmentHold { listing, applier })
+        Ok(SegmentHold {
+            listing,
+            pinned: None,
+            applier,
+        })
     }
 
     /// Deletes a stream's offloaded segments before `before` from the local disk, once the next checkpoint is durable.

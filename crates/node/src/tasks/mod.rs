@@ -52,7 +52,7 @@ use crate::streams::retention::{Retention, Trims};
 use crate::tables::{backfill, timers};
 use crate::tiering::eviction_task::Evictor;
 use crate::tiering::offload_task::Offloader;
-use crate::tiering::readiness_task;
+use crate::tiering::{self, readiness_task};
 
 /// The parts of a node's configuration that its tasks act on.
 pub struct TaskConfig {
@@ -266,11 +266,12 @@ fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
         return;
     };
     let uploader = Uploader {
-        bucket: Bucket::new(node.leader.environment(), options.store.clone()),
+        bucket: Bucket::new(node.leader.environment(), options.store.clone()).with_retries(),
         options,
         progress,
         watch: watch(node),
         gate: gate(node),
+        streams: node.streams.clone(),
         group: node.group.clone(),
         log: node.log.clone(),
         maintenance: node.maintenance.clone(),
@@ -299,7 +300,25 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
         };
         watch(node).until_stopped(evictor.run())
     });
+    let copies = backup.filter(|backup| backup.copies_offloaded);
+    let copies = copies.map(|backup| tiering::bucket::Bucket::of_copies(environment, &backup.store, node.cluster));
+    let backup = backup.map(|options| Bucket::new(environment, options.store.clone()));
+    let (state, handle, twin, restorable) = (watch(node), tier.clone(), copies.clone(), backup.clone());
+    spawn_on_leader(node, "tiering scrub", move || {
+        state
+            .clone()
+            .until_stopped(tiering::scrub_task::run(state, handle, twin, restorable))
+    });
+    if let Some(copies) = copies.clone() {
+        let (state, handle) = (watch(node), tier.clone());
+        spawn_on_leader(node, "tiering copies", move || {
+            state
+                .clone()
+                .until_stopped(tiering::copy_task::run(state, handle, copies))
+        });
+    }
     let offloader = Offloader {
+        copies,
         tier: tier.clone(),
         options,
         watch: watch(node),
@@ -307,7 +326,7 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
         clocks: node.clocks.clone(),
         commands: node.clone(),
         lifecycle: node.maintenance.lifecycle().clone(),
-        backup: backup.map(|options| Bucket::new(environment, options.store.clone())),
+        backup,
     };
     spawn_on_leader(node, "offloading", move || {
         offloader.watch.clone().until_stopped(offloader.run())

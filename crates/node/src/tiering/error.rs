@@ -6,6 +6,9 @@ pub enum Error {
     /// An operation on an object failed.
     #[error("{key}: {}", describe(error))]
     Object { key: String, error: ObjectError },
+    /// The block has been replaced with its tombstone.
+    #[error("the events were lost, and an operator has accepted that")]
+    Tombstone,
     #[error("this node has no --tiering-url")]
     NotConfigured,
     /// A local segment is corrupt.
@@ -18,8 +21,13 @@ pub enum Error {
 
 impl Error {
     /// Returns whether the bucket responded, but did not have the expected contents.
-    pub(super) fn is_wrong_contents(&self) -> bool {
+    pub(crate) fn is_wrong_contents(&self) -> bool {
         matches!(self, Error::Object { error, .. } if !matches!(error, ObjectError::Unavailable(_)))
+    }
+
+    /// Returns whether an object is missing or damaged.
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self, Error::Object { error, .. } if error.is_loss())
     }
 
     pub(super) fn failed(error: impl ToString) -> Error {

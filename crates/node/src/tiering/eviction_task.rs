@@ -1,6 +1,7 @@
 //! Deletes this node's copies of offloaded segments that exceed the local retention.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
@@ -90,7 +91,17 @@ impl Evictor {
             return Err(differs());
         }
         let compare = |block: BlockRef| async move {
-            let (object, file) = (bucket.get(&block).await?, closed.clone());
+            let object = match bucket.get(&block).await {
+                // The leader may already have deleted its own copy.
+                Err(error) if error.is_loss() && self.tier.status().is_probed.load(Ordering::Acquire) => {
+                    let object = bucket.rebuild(&block, closed.clone()).await.ok_or(error)?;
+                    bucket.store(&block, object.clone()).await?;
+                    self.tier.status().count_repair(&bucket.key(&block));
+                    object
+                }
+                object => object?,
+            };
+            let file = closed.clone();
             self.tier.status().downloaded_bytes.add(object.len() as u64);
             let is_equal = bucket.work(move || file.contains(&block, &object)).await??;
             is_equal.then_some(()).ok_or_else(differs)

@@ -3,12 +3,16 @@
 //! The log decides which objects exist (see [`machine::tiering`]). The leader uploads and deletes objects, and each node
 //! decides for itself when to delete its local copies.
 
-mod bucket;
+pub(crate) mod bucket;
+pub(crate) mod copy_task;
 mod error;
 pub(crate) mod eviction_task;
 mod loader;
+mod lost_events;
 pub(crate) mod offload_task;
+mod prefetch;
 pub(crate) mod readiness_task;
+pub(crate) mod scrub_task;
 mod status;
 mod transfer;
 
@@ -19,6 +23,8 @@ use environment::objects::ObjectStore;
 
 pub use error::Error;
 pub(crate) use loader::Tier;
+pub use lost_events::LostEvents;
+pub(crate) use transfer::Copier;
 pub use transfer::{Transfer, offloaded_in_snapshot};
 
 /// The size at which a segment continues in a new object. A read downloads whole objects.
@@ -34,4 +40,6 @@ pub struct Options {
     pub block_bytes: u64,
     /// The minimum time between the retirement of an upload and the deletion of its objects.
     pub deletion_delay: Duration,
+    /// The bytes per day that the scrub may read.
+    pub scrub_bytes: u64,
 }

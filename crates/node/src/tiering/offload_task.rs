@@ -39,6 +39,8 @@ pub(crate) struct Offloader {
     pub lifecycle: Lifecycle,
     /// The destination of this node's continuous backup.
     pub backup: Option<backup::Bucket>,
+    /// The copies in that destination, if this node makes them.
+    pub copies: Option<Bucket>,
 }
 
 impl Offloader {
@@ -191,7 +193,12 @@ impl Offloader {
             return Ok(false);
         }
         self.gate.confirm().await.map_err(Error::failed)?;
-        let delete = |block: BlockRef| async move { bucket.delete(&block).await };
+        let delete = |block: BlockRef| async move {
+            if let Some(copies) = &self.copies {
+                copies.delete(&block).await?;
+            }
+            bucket.delete(&block).await
+        };
         let blocks: Vec<BlockRef> = unused.iter().flat_map(BlockRef::all).collect();
         let deletions = futures::stream::iter(blocks).map(delete);
         deletions

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use environment::objects::ObjectError;
 use machine::tiering::{Report, State};
 use machine::{Body, Feature, Index};
 use store::streams::tiering::BlockRef;
@@ -12,6 +11,7 @@ use tracing::{info, warn};
 use super::status::Activity;
 use super::{Error, Tier};
 use crate::background::{Proposer, StateWatch};
+use crate::backup::scrub::Job;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The interval after a failure or a report.
@@ -25,6 +25,9 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
         let is_current = watch.state.started.get() > Index(0) && summary.catalog.cluster.nodes.contains_key(&node);
         if !is_current || !summary.catalog.has(Feature::TieredStorage) {
             continue;
+        }
+        if !proposer.is_leader() {
+            tier.status().scrub_jobs.iter().for_each(Job::cancel);
         }
         let was_ready = summary.tiering.ready.contains(&node);
         // A node that is ready has found a marker, so a second one would be in another bucket. After a restore, the state
@@ -70,17 +73,13 @@ async fn probe(tier: &Tier, state: &State, writes_marker: bool) -> Result<(), Er
             probed => probed,
         };
     };
-    let is_lost = |error: &Error| {
-        matches!(
-            error,
-            Error::Object {
-                error: ObjectError::NotFound | ObjectError::Damaged(_),
-                ..
-            }
-        )
-    };
+
     match (bucket.probe_block(&newest).await, bucket.probe_block(&oldest).await) {
-        (Ok(()), Err(error)) | (Err(error), Ok(())) if is_lost(&error) => Ok(()),
+        (Ok(()), Err(error)) | (Err(error), Ok(())) if error.is_loss() => Ok(()),
+        // The marker shows that the bucket is the right one, and the scrub reports the objects.
+        (Err(newest), Err(oldest)) if newest.is_loss() && oldest.is_loss() => {
+            bucket.probe_marker().await.or(Err(newest))
+        }
         (newest, oldest) => newest.and(oldest),
     }
 }

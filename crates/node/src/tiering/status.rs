@@ -1,13 +1,16 @@
 //! The failures and counters of tiered storage on one node.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use environment::metrics::Counter;
+use machine::TimeMs;
 use parking_lot::Mutex;
+use store::streams::tiering::BlockRef;
 use tracing::{info, warn};
 
 use super::Error;
+use crate::backup::scrub::Job;
 
 /// An activity whose last failure is reported until it succeeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +20,9 @@ pub(crate) enum Activity {
     Upload,
     Evict,
     Delete,
+    Scrub,
+    Copy,
+    ScrubCopies,
 }
 
 impl Activity {
@@ -27,12 +33,18 @@ impl Activity {
             Activity::Upload => "offload a segment",
             Activity::Evict => "verify an offloaded segment, and therefore retains its local copy",
             Activity::Delete => "delete a trimmed segment from the bucket",
+            Activity::Scrub => "scrub the offloaded segments",
+            Activity::Copy => "copy offloaded segments to the backup",
+            Activity::ScrubCopies => "scrub the backup's copies of offloaded segments",
         }
     }
 
     /// Returns whether only the leader performs the activity.
     fn is_for_leader(self) -> bool {
-        matches!(self, Activity::Upload | Activity::Delete)
+        matches!(
+            self,
+            Activity::Upload | Activity::Delete | Activity::Scrub | Activity::Copy | Activity::ScrubCopies
+        )
     }
 }
 
@@ -44,6 +56,22 @@ pub(crate) struct Status {
     pub uploaded_bytes: Counter,
     pub downloaded_bytes: Counter,
     pub failures: Counter,
+    pub repairs: Counter,
+    /// The size of the stored segments that have no copy in the backup yet.
+    pub uncopied_bytes: AtomicU64,
+    pub findings: Mutex<Findings>,
+    /// The jobs for the bucket, and for the copies in the backup.
+    pub scrub_jobs: [Job; 2],
+    /// A block that a read has found missing or damaged since the scrub's last round.
+    pub reported: Mutex<Option<BlockRef>>,
+}
+
+/// The result of the last round of the leader's scrub.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub verified: Option<TimeMs>,
+    /// The blocks that cannot be read or repaired.
+    pub bad: Vec<BlockRef>,
 }
 
 impl Status {
@@ -61,6 +89,11 @@ impl Status {
                 }
             }
         }
+    }
+
+    pub fn count_repair(&self, key: &str) {
+        self.repairs.increment();
+        warn!(key, "repaired a missing or damaged offloaded object");
     }
 
     pub fn is_failing(&self, activity: Activity) -> bool {

@@ -1,16 +1,16 @@
 //! Copies offloaded segments for backups and restores.
 
-use std::fmt;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use environment::objects::ObjectStore;
 use environment::{Disk, Environment};
-use futures::{StreamExt, TryStreamExt};
-use machine::ClusterId;
+use futures::StreamExt;
 use machine::tiering::State;
+use machine::{ClusterId, Index};
 use store::snapshot::Reader;
-use store::streams::tiering::BlockRef;
+use store::streams::tiering::{BlockRef, ClosedSegment};
 
 use super::Error;
 use super::bucket::Bucket;
@@ -25,33 +25,124 @@ pub struct Transfer {
     /// The old cluster's bucket, or a directory backup. It is only read.
     pub source: Arc<dyn ObjectStore>,
     pub target: Arc<dyn ObjectStore>,
+    /// Whether the target is only listed.
+    pub is_dry_run: bool,
 }
 
-impl fmt::Debug for Transfer {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Transfer").finish_non_exhaustive()
-    }
+/// Copies blocks from the keys of one cluster to those of another, and verifies both copies.
+pub(crate) struct Copier {
+    disk: Arc<dyn Disk>,
+    source: Bucket,
+    /// The copies in the backup. They are preferred, because the source may be unreachable.
+    copies: Option<Bucket>,
+    target: Bucket,
+    is_dry_run: bool,
+    /// The blocks that this process has copied.
+    done: BTreeSet<(Index, usize)>,
 }
 
-impl Transfer {
-    /// Copies every stored segment from the keys of the cluster `old` to those of `new`, and verifies both copies.
-    pub(crate) async fn copy(
-        &self,
+impl Copier {
+    pub fn new(
         environment: &Environment,
-        state: &State,
+        transfer: &Transfer,
+        backup: Option<&Arc<dyn ObjectStore>>,
         old: ClusterId,
         new: ClusterId,
-    ) -> Result<(), Error> {
-        let bucket = |store: &Arc<dyn ObjectStore>, cluster| Bucket {
-            store: store.clone(),
-            environment: environment.clone(),
-            cluster,
+    ) -> Copier {
+        Copier {
+            disk: environment.disk.clone(),
+            source: Bucket::new(environment, &transfer.source, old),
+            copies: backup.map(|backup| Bucket::of_copies(environment, backup, old)),
+            target: Bucket::new(environment, &transfer.target, new),
+            is_dry_run: transfer.is_dry_run,
+            done: BTreeSet::new(),
+        }
+    }
+
+    /// Copies the stored segments, from the directory `streams` if it has them. Returns the unreadable blocks, with an
+    /// error if one may still be intact.
+    /// `on_progress` receives the finished and the total bytes.
+    pub async fn copy(
+        &mut self,
+        state: &State,
+        streams: &Path,
+        on_progress: &(dyn Fn(u64, u64) + Sync),
+    ) -> Result<Vec<(BlockRef, Option<Error>)>, Error> {
+        let blocks: Vec<_> = state
+            .stored()
+            .flat_map(BlockRef::all)
+            .filter(|it| !self.done.contains(&it.id()))
+            .collect();
+        let (mut done_bytes, total_bytes) = (0, blocks.iter().map(|it| it.block().bytes).sum());
+        // The listing only serves a resumed restore, and the credentials may not permit it. A dry run has no other check of them.
+        let (this, mut listed) = match self.target.list().await {
+            Err(error) if self.is_dry_run => return Err(error),
+            listed => (&*self, listed.unwrap_or_default()),
         };
-        let (source, target) = (&bucket(&self.source, old), &bucket(&self.target, new));
-        let copy = |block: BlockRef| async move { target.store(&block, source.get(&block).await?).await };
-        let blocks: Vec<BlockRef> = state.stored().flat_map(BlockRef::all).collect();
-        let copies = futures::stream::iter(blocks).map(copy);
-        copies.buffer_unordered(CONCURRENT_BLOCKS).try_collect().await
+        if let Some(copies) = &self.copies {
+            listed.append(&mut copies.list().await?);
+        }
+        let copy = |block: BlockRef| {
+            let is_resumed = listed.contains_key(&this.target.key(&block));
+            let copies = this
+                .copies
+                .as_ref()
+                .filter(|copies| listed.contains_key(&copies.key(&block)));
+            async move { (this.copy_one(&block, streams, is_resumed, copies).await, block) }
+        };
+        let (mut copied, mut lost) = (Vec::new(), Vec::new());
+        let mut results = futures::stream::iter(blocks)
+            .map(copy)
+            .buffer_unordered(CONCURRENT_BLOCKS);
+        while let Some((exists, block)) = results.next().await {
+            done_bytes += block.block().bytes;
+            on_progress(done_bytes, total_bytes);
+            match exists {
+                Ok(true) => copied.push(block.id()),
+                Ok(false) => lost.push((block, None)),
+                Err(error) if error.is_wrong_contents() => lost.push((block, Some(error))),
+                Err(error) => return Err(error),
+            }
+        }
+        drop(results);
+        self.done.extend(copied);
+        Ok(lost)
+    }
+
+    async fn copy_one(
+        &self,
+        block: &BlockRef,
+        streams: &Path,
+        is_resumed: bool,
+        copies: Option<&Bucket>,
+    ) -> Result<bool, Error> {
+        if is_resumed && self.target.get(block).await.is_ok() {
+            return Ok(true);
+        }
+        let file = ClosedSegment::of_upload(self.disk.clone(), streams, block.segment());
+        let mut read = self.target.rebuild(block, file).await.map(Ok);
+        for bucket in copies.into_iter().chain([&self.source]) {
+            if !matches!(read, Some(Ok(_) | Err(Error::Tombstone))) {
+                // A copy that is unreachable or undecryptable may be intact, so its error outlasts the loss of another.
+                read = Some(bucket.get(block).await)
+                    .filter(|read| !read.as_ref().is_err_and(Error::is_loss))
+                    .or(read);
+            }
+        }
+        match read {
+            None => Ok(false),
+            Some(Ok(_) | Err(Error::Tombstone)) if self.is_dry_run => Ok(true),
+            Some(read) => self.target.store_copy(block, read).await.map(|()| true),
+        }
+    }
+
+    pub async fn write_tombstones(&self, lost: &[BlockRef]) -> Result<(), Error> {
+        for batch in lost.chunks(CONCURRENT_BLOCKS) {
+            if !self.is_dry_run {
+                futures::future::try_join_all(batch.iter().map(|block| self.target.write_tombstone(block))).await?;
+            }
+        }
+        Ok(())
     }
 }
 

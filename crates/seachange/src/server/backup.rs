@@ -34,6 +34,8 @@ pub fn open(settings: &Backup) -> Result<Option<Options>, objects::Error> {
         retention: Duration::from_hours(settings.retain_hours),
         snapshot_interval: Duration::from_hours(settings.snapshot_hours),
         snapshot_log_bytes_min: SNAPSHOT_LOG_BYTES_MIN,
+        scrub_bytes: settings.scrub_bytes,
+        copies_offloaded: settings.copies_offloaded,
     }))
 }
 

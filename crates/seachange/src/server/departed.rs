@@ -15,10 +15,11 @@ use node::MODULE_CACHE_DIRECTORY;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 12] = [
+const NODE_FILES: [&str; 13] = [
+    node::backup::DESTINATION_FILE,
     "conflict",
     "rejoin",
-    "level-hold",
+    node::LEVEL_HOLD_FILE,
     "identity",
     "notes",
     "fault",

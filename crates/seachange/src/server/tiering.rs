@@ -24,6 +24,7 @@ pub fn open(settings: &Tiering) -> Result<Option<Options>, objects::Error> {
         store: objects::open(&url.parse()?, &access)?,
         cache_bytes: settings.cache_bytes,
         block_bytes: BLOCK_BYTES,
+        scrub_bytes: settings.scrub_bytes,
         deletion_delay: Duration::from_hours(settings.delete_after_hours),
     }))
 }

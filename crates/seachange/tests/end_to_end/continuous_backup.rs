@@ -246,7 +246,13 @@ async fn damaged_objects_are_reported() {
         let verified = backup.read(&["backup", "verify"]);
         assert_eq!(verified.code, 1, "{verified:?}");
         assert_mentions(&verified.out, &[path.file_name().unwrap().to_str().unwrap()]);
-        assert_eq!(backup.read(&["restore", "--data", &backup.path("restored")]).code, 1);
+        // A restore finds a snapshot's objects without its manifest.
+        let restored = backup.read(&["restore", "--dry-run", "--data", &backup.path("restored")]);
+        assert_eq!(
+            restored.code == 0,
+            path.to_string_lossy().ends_with(".done"),
+            "{restored:?}"
+        );
         std::fs::write(&path, whole).unwrap();
     }
     assert_eq!(backup.read(&["backup", "verify"]).code, 0);
@@ -341,8 +347,8 @@ async fn lost_objects_are_reported_and_replaced() {
     for (round, lose) in losses.into_iter().enumerate() {
         lose();
         let (node, line) = backup.serve("data");
-        let has_gap = || line.run(&["status"]).out.contains("has a gap");
-        until(&backup.environment, "the finding", has_gap).await;
+        let is_noticed = || line.run_json(&["status"]).json()["backup"]["damaged_objects"].as_u64() > Some(0);
+        until(&backup.environment, "the finding", is_noticed).await;
         transfer(&line, 1);
         backup.catch_up(&line).await;
         node.stop();

@@ -1,33 +1,27 @@
 //! Checks that the continuous backup catches up, is intact, covers its retention window, and restores the states that
 //! the cluster had.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use machine::{Index, TimeMs};
+use node::RestoreError;
+use node::backup::restore::verify;
+use node::backup::{History, Inventory};
 
-use environment::Environment;
-use host::Registry;
-use machine::{Index, StateDigest, TimeMs};
-use node::RestoreOptions;
-use node::backup::restore::{Plan, Request, Target, restore, verify};
-use node::backup::{Bucket, Error, History, Inventory};
-use node::tiering::Transfer;
-use store::state::Backend;
-
+use super::Run;
+use super::backup_copy::BackupCopy;
 use super::final_checks::SETTLE_MAX;
-use super::{OPERATOR, Run};
 use crate::fleet::{BACKUP_RETENTION, FIRST, FOREIGN_OBJECT};
 use crate::oracles::watch::Finding;
-use crate::world::{BucketFault, BucketState, Host, IncarnationId, JournalBackend, SimBucket};
+use crate::world::{BucketFault, BucketState, Host, IncarnationId, SimBucket};
 
 const INTACT: &str = "the backup is intact";
 const RESTORES: &str = "restore equals production";
 const WINDOW: &str = "the retention window is restorable";
 
-/// The contents of the bucket, and the digests that restores from it produced.
+/// The contents of the bucket.
 struct Examined {
+    history: History,
     epochs: Vec<Inventory>,
     problems: Vec<String>,
-    restored: Vec<(Index, StateDigest)>,
 }
 
 impl Run {
@@ -64,7 +58,11 @@ impl Run {
     }
 
     pub(super) fn check_backup(&mut self) -> Result<(), Finding> {
-        self.show_backup().map(drop)
+        let Some(bucket) = self.fleet.bucket.clone() else {
+            return Ok(());
+        };
+        let history = self.examine(&bucket)?.history;
+        self.check_damaged_backup(&bucket, history)
     }
 
     /// Checks that a node deletes a snapshot only while a later one precedes the retention window. The final check cannot
@@ -84,7 +82,7 @@ impl Run {
             let names = state.objects.keys().filter_map(|key| key.strip_prefix(directory));
             // A manifest is named INDEX-TERM-TIME-UPLOAD.done.
             let times = names.filter_map(|name| name.strip_suffix(".done")?.split('-').nth(2)?.parse::<u64>().ok());
-            if let Some(oldest) = times.min().filter(|oldest| *oldest > window_start) {
+            if let Some(oldest) = times.min().filter(|oldest| *oldest > window_start && !state.is_damaged) {
                 let what = format!("{key} was deleted, but the window starts at {window_start}, before {oldest}");
                 return Err((WINDOW, what));
             }
@@ -104,34 +102,19 @@ impl Run {
         self.until(SETTLE_MAX, |run| caught_up(run).is_some())?;
         let stalled = || format!("entry {committed} was not backed up: {}", self.describe_nodes());
         let (history, time) = caught_up(self).ok_or_else(|| ("the backup catches up", stalled()))?;
-        // The nodes keep running, so a copy is examined.
-        let copy = SimBucket::new(crate::world::Rng::new(1, "examined bucket"));
-        copy.state().objects.clone_from(&simulated.state().objects);
-        let environment = self.operator_process.environment.clone();
-        let bucket = Bucket::new(&environment, copy.client(OPERATOR, &environment));
-        let registry = Registry::new(self.fleet.native.clone());
-        let scratch = PathBuf::from(format!("/examined-{}", self.world.now()));
-        let offloaded = SimBucket::new(crate::world::Rng::new(1, "examined tier"));
-        if let Some(tier) = &self.fleet.tier {
-            offloaded.state().objects.clone_from(&tier.state().objects);
-        }
-        let store = offloaded.client(OPERATOR, &environment);
-        let transfer = Transfer {
-            source: store.clone(),
-            target: store,
-        };
-        let examining = read_all(environment, (bucket, transfer), history, registry, scratch);
-        let examined = self.run_as_operator(10 * SETTLE_MAX, examining)?;
-        let examined = examined.ok_or((RESTORES, "the restore did not end".to_owned()))?;
-        let examined = examined.map_err(|error| (RESTORES, error.to_string()))?;
+        let copy = self.copy_backup(history);
+        let examined = self.read_backup(INTACT, verify_all(copy.clone()))?;
         if let Some(problem) = examined.problems.first() {
             return Err((INTACT, problem.clone()));
         }
-        for (index, digest) in &examined.restored {
-            let expected = self.watches.get(&FIRST).and_then(|watch| watch.digest_at(*index));
-            if expected.is_some_and(|expected| expected != *digest) {
-                return Err((RESTORES, format!("a restore to entry {index} has the digest {digest}")));
-            }
+        let current = examined.epochs.iter().find(|it| it.history == history);
+        let spans = current.map(Inventory::spans).unwrap_or_default();
+        let (first, last) = spans
+            .first()
+            .zip(spans.last())
+            .ok_or((RESTORES, "the backup has no snapshot".to_owned()))?;
+        for index in [first.first, Index(first.first.0.midpoint(first.last.0)), last.last] {
+            self.check_restore(RESTORES, &copy, index)?;
         }
         check_retention(simulated, &examined.epochs, time)?;
         Ok(examined)
@@ -153,58 +136,31 @@ fn check_retention(bucket: &SimBucket, epochs: &[Inventory], now: TimeMs) -> Res
     // Log time can be slightly ahead of the last uploaded entry.
     let window_start = now.0.saturating_sub(BACKUP_RETENTION.as_millis() as u64 / 2);
     let oldest = epochs.last().and_then(|newest| newest.snapshots.first());
-    if !state.deleted.is_empty() && oldest.is_none_or(|oldest| oldest.time.0 > window_start) {
+    // Abandoned uploads are deleted within the window.
+    let has_expired = state
+        .deleted
+        .iter()
+        .any(|key| key.ends_with(".done") || key.contains("/log/"));
+    if has_expired && oldest.is_none_or(|oldest| oldest.time.0 > window_start) {
         let what = format!("objects were deleted, but the oldest snapshot is {oldest:?} at log time {now}");
         return Err((WINDOW, what));
     }
     Ok(())
 }
 
-/// Verifies every epoch, and restores the start, the middle and the end of the newest epoch's oldest and newest range.
-async fn read_all(
-    environment: Environment,
-    (bucket, transfer): (Bucket, Transfer),
-    history: History,
-    registry: Registry,
-    scratch: PathBuf,
-) -> Result<Examined, Error> {
-    environment.disk.create_dir_all(&scratch)?;
-    let epochs = bucket.inventories(history.cluster).await?;
-    let mut problems = Vec::new();
+async fn verify_all(copy: BackupCopy) -> Result<Examined, RestoreError> {
+    let (history, mut problems) = (copy.history, Vec::new());
+    let epochs = copy.bucket.inventories(history.cluster).await?;
     for inventory in &epochs {
-        problems.extend(verify(&bucket, inventory, &scratch).await?.problems);
-    }
-    // Two recoveries from one survivor have the same number, so the last epoch need not be the current one.
-    let current = epochs
-        .iter()
-        .find(|it| it.history == history)
-        .map_or(&[][..], std::slice::from_ref);
-    let spans = current.first().map(Inventory::spans).unwrap_or_default();
-    let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
-        return Err(Error::Target("the backup has no snapshot".to_owned()));
-    };
-    let backend =
-        |directory: &Path| Ok(Arc::new(JournalBackend::open(&environment.disk, directory)?) as Arc<dyn Backend>);
-    let mut restored = Vec::new();
-    for index in [first.first, Index(first.first.0.midpoint(first.last.0)), last.last] {
-        let request = Request {
-            plan: &Plan::find(&bucket, current, None, Target::Index(index)).await?,
-            data: &scratch.join(restored.len().to_string()),
-            options: RestoreOptions {
-                name: "restored",
-                keep_tokens: true,
-                reset_tls: false,
-                tiering: Some(&transfer),
-            },
-            registry: &registry,
-            ignores_digests: false,
-            on_progress: &drop,
-        };
-        restored.push((index, restore(&bucket, backend, request).await?.restored.digest));
+        problems.extend(
+            verify(&copy.bucket, Some(&copy.transfer.source), inventory, &copy.scratch)
+                .await?
+                .problems,
+        );
     }
     Ok(Examined {
+        history,
         epochs,
         problems,
-        restored,
     })
 }

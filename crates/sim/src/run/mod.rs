@@ -4,6 +4,8 @@ mod actions;
 mod admission;
 mod availability;
 mod backup_check;
+mod backup_copy;
+mod backup_damage;
 mod checks;
 mod disk_checks;
 mod feed_check;

@@ -67,6 +67,8 @@ pub const COPIED: Format = Format::new("copy marker", b"SEACOPY\n", 1);
 pub const BACKUP_PAGE: Format = Format::new("backup page", b"SEAPAGE\n", 1);
 /// The list of a snapshot's stream segments in a continuous backup.
 pub const BACKUP_MANIFEST: Format = Format::new("backup manifest", b"SEADONE\n", 1);
+/// A small record in a bucket or a restore's working directory, such as the progress of a scrub.
+pub const BACKUP_NOTE: Format = Format::new("backup note", b"SEAMEMO\n", 1);
 
 impl Format {
     /// The combined size of the magic and the format number.

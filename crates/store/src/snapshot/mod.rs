@@ -23,6 +23,7 @@ mod export;
 mod files;
 mod header;
 mod reader;
+mod verifier;
 mod writer;
 
 pub use directory::{SNAPSHOT_FILE, STREAMS_DIRECTORY, Snapshots};
@@ -31,6 +32,7 @@ pub use export::RowExport;
 pub use files::FileList;
 pub use header::{Header, SegmentExtent, StreamExtent};
 pub use reader::Reader;
+pub use verifier::{InvalidSnapshot, Verifier};
 pub use writer::{write, write_within};
 
 #[cfg(test)]

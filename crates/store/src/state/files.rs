@@ -15,7 +15,7 @@ use crate::durable;
 use crate::limits::BACKGROUND_SYNC_BYTES;
 
 /// The subdirectories of a tree.
-pub(super) const DIRECTORIES: [&str; 2] = [TABLES_FOLDER, BLOBS_FOLDER];
+pub const DIRECTORIES: [&str; 2] = [TABLES_FOLDER, BLOBS_FOLDER];
 /// The file that marks a tree without key-value separation. The type of a tree cannot change.
 pub(super) const UNSEPARATED: &str = "unseparated";
 /// The size of one read. It fits in the processor's cache.

@@ -48,6 +48,9 @@ pub enum Error {
         /// Start offset of the stream. The event at this offset may not exist yet.
         start: Offset,
     },
+    /// A restore has replaced the requested events with a placeholder.
+    #[error("the requested events are lost, and the stream continues at offset {next}")]
+    Lost { next: Offset },
     /// The requested events are in an offloaded block that is not cached.
     #[error("the events from offset {} are in object storage, and have not been downloaded", .0.block().base)]
     Offloaded(BlockRef),

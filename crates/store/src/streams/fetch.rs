@@ -10,7 +10,7 @@ use environment::{Disk, File};
 use machine::{Event, Offset};
 
 use super::segment::{HEADER_BYTES, Segment};
-use super::{Error, batch, index, tiering};
+use super::{Error, batch, index, lost, tiering};
 use crate::limits::{STREAM_INDEX_BYTES, STREAM_INDEX_FILE_BYTES, STREAM_READ_BYTES};
 
 /// The position at which a read starts.
@@ -134,6 +134,9 @@ impl ReadPosition {
                 let next = part.next;
                 return Ok((at + part.start as u64, Fetched { batches, next }));
             }
+            if let Some(next) = part.lost_end {
+                return Err(Error::Lost { next });
+            }
             if read == left || read < requested {
                 return Err(damaged(part.stop, "the file ends in the middle of a batch"));
             }
@@ -183,6 +186,8 @@ struct Part {
     next: Offset,
     /// Size in bytes of the batch that starts at `stop`.
     needed: usize,
+    /// The offset after the lost events, if the batch at `stop` is a placeholder.
+    lost_end: Option<Offset>,
 }
 
 /// Locates and verifies the requested batches in `bytes`. The first batch must start at offset `base`, and each later
@@ -193,6 +198,7 @@ fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> 
         stop: 0,
         next: base,
         needed: batch::HEADER_BYTES,
+        lost_end: None,
     };
     loop {
         let rest = &bytes[part.stop..];
@@ -208,7 +214,8 @@ fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> 
         if header.base != part.next {
             return Err((part.stop, "batch has an unexpected base offset"));
         }
-        if taken > 0 && header.base >= range.end {
+        part.lost_end = lost::end_of(rest, &header).filter(|_| header.next > range.start);
+        if part.lost_end.is_some() || (taken > 0 && header.base >= range.end) {
             return Ok(part);
         }
         part.stop += header.bytes;

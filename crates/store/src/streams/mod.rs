@@ -14,6 +14,8 @@ mod error;
 mod extents;
 mod fetch;
 mod index;
+pub mod lost;
+mod pins;
 mod reader;
 mod recover;
 mod segment;
@@ -35,6 +37,7 @@ use parking_lot::{Mutex, RwLock};
 
 pub use error::Error;
 pub use extents::{KnownDigests, Listing, holds, missing, place, segment_path};
+pub use pins::Pinned;
 pub use reader::{SegmentSpan, StreamReader, StreamSpan};
 pub use sync::SyncJob;
 pub use trim::{Removal, Trimmed};
@@ -174,6 +177,7 @@ impl Streams {
             closed: AtomicBool::new(false),
             bytes: Counter::default(),
             indexing: Mutex::default(),
+            pins: Mutex::default(),
             blocks: tiering::BlockCache::default(),
         });
         let mut streams = Streams {
@@ -475,7 +479,7 @@ impl Tail {
 }
 
 /// Validates a stream name, which must be safe to use as a directory name.
-fn check_name(stream: &str) -> Result<(), Error> {
+pub fn check_name(stream: &str) -> Result<(), Error> {
     let safe = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     let begins = stream
         .bytes()

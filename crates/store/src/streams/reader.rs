@@ -58,6 +58,7 @@ pub(super) struct Shared {
     /// Held while index files are written.
     pub indexing: Mutex<()>,
     pub blocks: BlockCache,
+    pub pins: Mutex<super::pins::Pins>,
 }
 
 /// The state of one stream that is visible to readers.
@@ -311,6 +312,11 @@ impl StreamReader {
         let location = if let Some(block) = extent.remote_block(from) {
             drop(extent);
             let object = self.shared.blocks.get(&block);
+            if object.as_ref().is_some_and(|object| **object == block.tombstone()) {
+                return Err(Error::Lost {
+                    next: block.offsets().end,
+                });
+            }
             Some(ReadPosition::in_block(
                 stream,
                 object.ok_or(Error::Offloaded(block))?,

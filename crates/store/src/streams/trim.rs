@@ -154,11 +154,15 @@ impl Streams {
             return removal;
         }
         self.postponed = Trimmed::default();
-        let forgotten = trimmed
-            .forgotten
-            .iter()
-            .filter_map(|directory| self.forgotten.take(directory));
-        removal.forgotten.extend(forgotten);
+        let mut pins = self.shared.pins.lock();
+        removal.files = pins.take_released();
+        for directory in &trimmed.forgotten {
+            if pins.covers(directory) {
+                self.postponed.forgotten.insert(directory.clone());
+            } else {
+                removal.forgotten.extend(self.forgotten.take(directory));
+            }
+        }
         for (stream, (start, end)) in &trimmed.extents {
             let Some(tail) = self.tails.get(stream) else {
                 continue;
@@ -168,7 +172,12 @@ impl Streams {
             if gone > 0 {
                 for segment in extent.segments.drain(..gone) {
                     let index = segment.has_index_file.then(|| index::path(&segment.path));
-                    removal.files.extend(index.into_iter().chain([segment.path]));
+                    removal.files.extend(index);
+                    if pins.covers(&segment.path) {
+                        pins.obsolete.insert(segment.path, (stream.clone(), segment.bytes));
+                    } else {
+                        removal.files.push(segment.path);
+                    }
                 }
                 removal.directories.insert(tail.directory.clone());
             }

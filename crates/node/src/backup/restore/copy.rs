@@ -8,6 +8,7 @@ use store::format::ReportedDigest;
 use store::log::{Identity, write_page};
 
 use super::Plan;
+use super::download::Downloader;
 use crate::backup::{Bucket, Error};
 use crate::replay::{self, SnapshotCopy};
 
@@ -31,16 +32,23 @@ pub fn copy_for_replay<'a>(
         };
         let mut snapshot =
             SnapshotCopy::begin(bucket.environment(), directory, owner, plan.snapshot.index).map_err(failed)?;
-        let key = plan.snapshot.key(plan.history);
-        bucket.read(&key, |chunk| snapshot.put(&chunk).map_err(failed)).await?;
+        let mut write = |chunk: &[u8]| snapshot.put(chunk).map_err(failed);
+        bucket.read_snapshot(plan.history, plan.snapshot, &mut write).await?;
         let (mut snapshot_bytes, path) = (snapshot.bytes(), snapshot.path());
         let mut log = snapshot.end().await.map_err(failed)?;
         let opened = store::snapshot::Reader::open(&*bucket.environment().disk, &path)?;
-        snapshot_bytes += super::download::state_files(bucket, plan.history, plan.snapshot, &opened, &path).await?;
+        let names = bucket.segments(plan.history).await?.into_keys().collect();
+        snapshot_bytes += Downloader::new(bucket, plan.history, plan.snapshot, names, &drop)
+            .state_files(&opened, &path)
+            .await?;
 
         // The decision to skip an entry follows that entry, so the copy continues to the last page that may have one.
         let decisions = plan.chain.iter().filter(|page| page.affects_earlier);
-        let mut reader = plan.reader(bucket, decisions.map(|page| page.last).fold(plan.last, Ord::max));
+        let mut reader = plan.reader(
+            bucket,
+            plan.snapshot.index,
+            decisions.map(|page| page.last).fold(plan.last, Ord::max),
+        );
         let (mut last, mut digests) = (plan.snapshot.index, Vec::new());
         while let Some(page) = reader.next().await? {
             last = page.name.last;

@@ -5,25 +5,49 @@ use std::collections::BTreeMap;
 use machine::{Body, Catalog, ChangeAccess, ChangeAdmission, ChangeRevocation, Index, SkipEntry};
 
 use super::Plan;
+use crate::backup::error::conclusive;
 use crate::backup::{Bucket, Error, History, entries};
 
 pub(super) struct LaterEntries {
     history: History,
     /// The entries, by epoch and index. Overlapping pages contain an entry more than once.
     bodies: BTreeMap<(History, Index), Body>,
+    /// The errors of the pages after the target that could not be read.
+    pub unreadable: Vec<Error>,
 }
 
 impl LaterEntries {
-    pub async fn read(bucket: &Bucket, plan: &Plan) -> Result<LaterEntries, Error> {
-        let mut bodies = BTreeMap::new();
+    pub async fn read(bucket: &Bucket, plan: &Plan, ignores_digests: bool) -> Result<LaterEntries, Error> {
+        let (mut bodies, mut unreadable) = (BTreeMap::new(), Vec::new());
         for (history, name) in &plan.later {
-            let page = bucket.page(*history, *name).await?;
+            let page = match conclusive(bucket.page(*history, *name).await)? {
+                Ok(page) => page,
+                Err(error) => {
+                    if *history == plan.history
+                        && name.last > plan.last
+                        && !ignores_digests
+                        && !has_final_digest(bucket, plan).await?
+                    {
+                        return Err(Error::Incomplete(format!(
+                            "{error}. This later page may have the decision to skip a restored entry, and no digest rules that out: \
+                             restore to the last entry of a page, or pass --ignore-digests"
+                        )));
+                    }
+                    // The replay fails if it needs the page.
+                    unreadable.extend((*history != plan.history || name.last > plan.last).then_some(error));
+                    continue;
+                }
+            };
             for record in page.records.iter().filter(|record| entries::affects_earlier(record)) {
                 bodies.extend(entries::control_body(record).map(|body| ((*history, record.index), body)));
             }
         }
         let history = plan.history;
-        Ok(LaterEntries { history, bodies })
+        Ok(LaterEntries {
+            history,
+            bodies,
+            unreadable,
+        })
     }
 
     /// Returns the entries to skip, each with the index and contents of its first skip decision.
@@ -50,6 +74,14 @@ impl LaterEntries {
             Some(format!("entry {index} {}", revocation(catalog, body, keeps_tokens)?))
         };
         later.filter_map(describe).collect()
+    }
+}
+
+/// Returns whether the restored state is compared with a digest from production.
+async fn has_final_digest(bucket: &Bucket, plan: &Plan) -> Result<bool, Error> {
+    match plan.chain.iter().find(|page| page.last == plan.last) {
+        Some(name) => Ok(conclusive(bucket.page(plan.history, *name).await)?.is_ok_and(|page| page.digest.is_some())),
+        None => Ok(plan.last == plan.snapshot.index),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads a continuous backup: selects a state, restores it, copies it for replay, or verifies all objects.
 
+mod attempt;
 mod copy;
 mod download;
 mod later_entries;
@@ -19,23 +20,25 @@ pub use copy::copy_for_replay;
 pub use plan::{Plan, Target, describe_spans};
 pub use verify::{Verified, verify};
 
-use self::later_entries::LaterEntries;
-use super::{Bucket, Error, pause};
-use crate::lifecycle::restore::{self as refounding, RESTORE_STAGING, RestoreError, RestoreOptions, Restored};
+use self::attempt::{Builder, Built};
+use super::{Bucket, Error, Inventory, pause};
+use crate::lifecycle::restore::{self as refounding, RestoreError, RestoreEvent, RestoreOptions, Restored};
 use crate::members::recovery::OpenBackend;
+use crate::tiering::LostEvents;
 
 /// A request to create a data directory from a continuous backup.
+#[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub plan: &'a Plan,
-    /// The new data directory. It must be empty except for the directory [`RESTORE_STAGING`].
+    /// The epochs in which the plan was found. Their other snapshots are used if that of the plan is unusable.
+    pub epochs: &'a [Inventory],
+    /// The new data directory. It must be empty, except for the state, streams and staging directory of a restore.
     pub data: &'a Path,
     pub options: RestoreOptions<'a>,
     /// The applications that can be replayed.
     pub registry: &'a Registry,
     /// Whether to continue if a digest differs from the one that production recorded.
     pub ignores_digests: bool,
-    /// Receives a description of the current step.
-    pub on_progress: &'a (dyn Fn(String) + Sync),
 }
 
 /// The result of a point-in-time restore.
@@ -63,7 +66,7 @@ pub async fn restore(
     bucket: &Bucket,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     request: Request<'_>,
-) -> Result<Outcome, Error> {
+) -> Result<Outcome, RestoreError> {
     restore_boxed(bucket, &backend, request).await
 }
 
@@ -71,44 +74,115 @@ fn restore_boxed<'a>(
     bucket: &'a Bucket,
     backend: OpenBackend<'a>,
     request: Request<'a>,
-) -> BoxFuture<'a, Result<Outcome, Error>> {
+) -> BoxFuture<'a, Result<Outcome, RestoreError>> {
     Box::pin(async move {
         let (environment, plan, data) = (bucket.environment(), request.plan, request.data);
-        let later = LaterEntries::read(bucket, plan).await?;
-        (request.on_progress)(format!("downloading the snapshot at entry {}", plan.snapshot.index));
-        environment.disk.create_dir_all(&data.join(RESTORE_STAGING))?;
-        let (file, streams) = (data.join(RESTORE_STAGING).join("snapshot"), data.join("streams"));
-        let (history, snapshot) = (plan.history, plan.snapshot);
-        let reader = download::snapshot(bucket, history, snapshot, &file).await?;
-        download::segments(bucket, history, snapshot, reader.header(), &streams).await?;
-        (request.on_progress)("loading the snapshot".to_owned());
-        if let Some(files) = reader.files() {
-            files.install(&file, &data.join("state"), store::state::files::Origin::Link)?;
-            environment.disk.remove_dir_all(&files.directory(&file))?;
+        let mut builder = Builder::new(bucket, backend, &request)?;
+        let Built {
+            backend,
+            reached,
+            later,
+            losses,
+        } = build_from_best_base(&mut builder, &request).await?;
+        for error in &later.unreadable {
+            builder.notify(format!(
+                "warning: {error}; the restore cannot list the later revocations in this page"
+            ));
         }
-        let backend = backend(&data.join("state"))?;
-        if reader.files().is_none() {
-            refounding::load_rows(&*backend, reader)?;
-        }
-        environment.disk.remove_file(&file)?;
-
-        let reached = roll_forward::run(bucket, &request, backend.clone(), &streams, later.skips()).await?;
-        let catalog = reached.catalog;
+        let lost = builder.events.settle(losses).await?;
+        builder.end_journal()?;
+        (request.options.on_event)(RestoreEvent::Progress {
+            step: "verifying the rows",
+            done: 0,
+            total: 0,
+        });
+        let catalog = reached.machine.catalog().clone();
         let states = catalog.safeguard_states.iter();
         let lifted_deadlines = states.filter(|(_, state)| state.deadline.is_some()).map(|(id, _)| *id);
         pause::begin(&*environment.disk, data)?;
-        let refounded = refounding::refound(environment, backend, &reached.header, data, request.options, true).await;
-        let restored = refounded.map_err(|error| match error {
-            RestoreError::Storage(error) => Error::Storage(error),
-            RestoreError::Rejected(reason) => Error::Replay(reason),
-        })?;
+        let cluster = builder.events.cluster;
+        let restored = refounding::refound(
+            environment,
+            backend,
+            &reached.header,
+            data,
+            cluster,
+            request.options,
+            true,
+        )
+        .await?;
         Ok(Outcome {
-            restored,
-            time: reached.time,
+            restored: Restored { lost, ..restored },
+            time: reached.machine.time(),
             digests: reached.digests,
             undone_revocations: later.undone(&catalog, plan.last, request.options.keep_tokens),
             lifted_deadlines: lifted_deadlines.collect(),
             catalog,
         })
     })
+}
+
+/// Builds the target from the newest snapshot with which no event is lost, or else from the one that loses the fewest.
+async fn build_from_best_base(builder: &mut Builder<'_>, request: &Request<'_>) -> Result<Built, RestoreError> {
+    let mut bases = request.plan.bases(request.epochs);
+    bases.sort_by_key(|snapshot| !builder.has_loaded(*snapshot));
+    let count = |ranges: &[LostEvents]| ranges.iter().map(LostEvents::count).sum::<u64>();
+    let (mut best, mut errors, mut cut_off) = (None::<(Plan, Vec<LostEvents>)>, Vec::new(), None);
+    let mut usable = request.epochs.to_vec();
+    for snapshot in bases {
+        let Some(plan) = request
+            .plan
+            .starting_from(request.epochs, snapshot)
+            .filter(|_| Some(snapshot) > cut_off)
+        else {
+            continue;
+        };
+        if let Some((_, lost)) = &best
+            && !super::error::conclusive(builder.may_recover(snapshot, lost).await)?.unwrap_or(true)
+        {
+            continue;
+        }
+        if snapshot != request.plan.snapshot {
+            builder.notify(format!("trying an earlier snapshot, at entry {}", snapshot.index));
+        }
+        match builder.build(&plan).await {
+            Ok(built) if built.losses.ranges.is_empty() => return Ok(built),
+            Ok(built) => {
+                best = best
+                    .into_iter()
+                    .chain([(plan, built.losses.ranges)])
+                    .min_by_key(|(_, lost)| count(lost))
+            }
+            Err(RestoreError::Backup(error @ Error::Object { .. })) if !error.is_transient() => {
+                builder.notify(format!(
+                    "warning: the snapshot at entry {} is unusable: {error}",
+                    snapshot.index
+                ));
+                usable
+                    .iter_mut()
+                    .for_each(|epoch| epoch.snapshots.retain(|it| *it != snapshot));
+                errors.push(error);
+            }
+            // The earlier snapshots need the same entries.
+            Err(RestoreError::Backup(error))
+                if matches!(error, Error::Incomplete(_)) || (best.is_some() && !error.is_transient()) =>
+            {
+                cut_off = Some(snapshot);
+                errors.insert(0, error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    // The other attempts may have copied offloaded blocks that this one lacked.
+    if let Some((plan, _)) = best {
+        return builder.build(&plan).await;
+    }
+    Err(RestoreError::Backup(match errors.into_iter().next() {
+        Some(error) if cut_off.is_some() || usable.iter().all(|epoch| epoch.snapshots.is_empty()) => error,
+        Some(error) => Error::Incomplete(format!(
+            "{error}. {}: select one with --to-index",
+            describe_spans(&usable)
+        )),
+        None => Error::Target(describe_spans(&usable)),
+    }))
 }

@@ -1,9 +1,10 @@
 //! Selects the epoch, the snapshot and the pages that lead to the target of a restore.
 
 use environment::BoxFuture;
-use machine::{Body, ChangeId, Index, TimeMs};
+use machine::{Body, ChangeId, Index, Term, TimeMs};
 
-use crate::backup::names::SegmentName;
+use crate::backup::error::conclusive;
+use crate::backup::notes::Note;
 use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
 
 /// The state to restore.
@@ -46,7 +47,10 @@ impl Plan {
         target: Target,
     ) -> BoxFuture<'a, Result<Plan, Error>> {
         Box::pin(async move {
-            let mut plan = Plan::from_names(all, epoch, target)?;
+            let mut plan = match (Plan::from_names(all, epoch, target), target) {
+                (Err(error), Target::Time(time)) => return Plan::of_idle(bucket, all, epoch, time).await?.ok_or(error),
+                (found, _) => found?,
+            };
             match target {
                 Target::Latest | Target::Index(_) => {}
                 Target::Time(time) => plan.last = plan.last_until(bucket, time).await?,
@@ -54,6 +58,27 @@ impl Plan {
             }
             Ok(plan)
         })
+    }
+
+    /// Returns the plan for the last entry, if the leader has recorded that this entry was still the last at `time`.
+    async fn of_idle(
+        bucket: &Bucket,
+        all: &[Inventory],
+        epoch: Option<&str>,
+        time: TimeMs,
+    ) -> Result<Option<Plan>, Error> {
+        let Ok(plan) = Plan::from_names(all, epoch, Target::Latest) else {
+            return Ok(None);
+        };
+        let idle = bucket.note::<(Index, TimeMs)>(&Note::Idle.key(plan.history)).await?;
+        let since = plan
+            .chain
+            .iter()
+            .map(|page| page.time)
+            .fold(plan.snapshot.time, TimeMs::max);
+        Ok(idle
+            .is_some_and(|(index, until)| index == plan.last && (since..=until).contains(&time))
+            .then_some(plan))
     }
 
     /// Like [`Plan::find`], but for a time it leaves `last` at the end of the chain.
@@ -116,21 +141,36 @@ impl Plan {
         })
     }
 
-    /// Returns a plan for the same state from an earlier snapshot, if `error` concerns a state file of this plan's snapshot.
+    /// Returns a plan for the same state from the preceding snapshot, if `error` concerns an object of this plan's snapshot.
     #[must_use]
     pub fn fallback(&self, all: &[Inventory], error: &Error) -> Option<Plan> {
-        let Error::Object { key, .. } = error else {
-            return None;
-        };
-        let name = key
-            .strip_prefix(&self.history.directory(SegmentName::DIRECTORY))?
-            .strip_prefix('/')?;
-        SegmentName::parse(name).filter(|name| name.is_state_file() && !error.is_transient())?;
+        let is_snapshot = matches!(error, Error::Object { key, .. } if !key.starts_with(&self.history.directory(PageName::DIRECTORY)));
+        self.starting_from(
+            all,
+            *self
+                .bases(all)
+                .get(1)
+                .filter(|_| is_snapshot && !error.is_transient())?,
+        )
+    }
+
+    /// Returns this plan's snapshot and the earlier ones, newest first.
+    pub(super) fn bases(&self, all: &[Inventory]) -> Vec<SnapshotName> {
+        let snapshots = all
+            .iter()
+            .filter(|it| it.history == self.history)
+            .flat_map(|it| &it.snapshots);
+        snapshots
+            .filter(|snapshot| **snapshot <= self.snapshot)
+            .rev()
+            .copied()
+            .collect()
+    }
+
+    /// Returns a plan for the same state, unless the log after `snapshot` ends before it.
+    pub(super) fn starting_from(&self, all: &[Inventory], snapshot: SnapshotName) -> Option<Plan> {
         let mut all = all.to_vec();
-        all.iter_mut()
-            .find(|it| it.history == self.history)?
-            .snapshots
-            .retain(|snapshot| *snapshot < self.snapshot);
+        all.iter_mut().find(|it| it.history == self.history)?.snapshots = vec![snapshot];
         let earlier = Plan::from_names(&all, Some(&self.history.epoch.to_string()), Target::Index(self.last)).ok()?;
         Some(Plan {
             backup_end: self.backup_end,
@@ -150,26 +190,41 @@ impl Plan {
         self
     }
 
-    /// Starts to read the entries after the snapshot. The last page may extend past `last`.
-    pub(super) fn reader(&self, bucket: &Bucket, last: Index) -> PageReader {
-        let pages = self.chain.iter().filter(|page| page.first <= last).copied();
-        PageReader::new(
-            bucket,
-            self.history,
-            (self.snapshot.index, self.snapshot.term),
-            pages.collect(),
-        )
+    /// Returns the term of an entry between the snapshot and the end of the chain.
+    pub(super) fn term_at(&self, index: Index) -> Term {
+        let in_page = self.chain.iter().find_map(|page| page.term_at(index));
+        in_page
+            .filter(|_| index > self.snapshot.index)
+            .unwrap_or(self.snapshot.term)
+    }
+
+    /// Starts to read the entries after `after`. The last page may extend past `last`.
+    pub(super) fn reader(&self, bucket: &Bucket, after: Index, last: Index) -> PageReader {
+        let pages = self
+            .chain
+            .iter()
+            .filter(|page| page.last > after && page.first <= last)
+            .copied();
+        PageReader::new(bucket, self.history, (after, self.term_at(after)), pages.collect())
     }
 
     /// Returns the entry before the first one with a timestamp after `time`. Timestamps can decrease, and log time is
     /// their running maximum.
     async fn last_until(&self, bucket: &Bucket, time: TimeMs) -> Result<Index, Error> {
-        for name in self.chain.iter().filter(|page| page.time > time) {
-            let page = bucket.page(self.history, *name).await?;
-            let is_later = |record: &&store::log::Record| entries::timestamp(record) > Some(time);
-            if let Some(record) = page.records.iter().find(is_later) {
-                return Ok(Index(record.index.0 - 1).max(self.snapshot.index));
+        let Some(first) = self.chain.iter().find(|page| page.time > time) else {
+            return Ok(self.last);
+        };
+        let mut reached = first.previous().max(self.snapshot.index);
+        let mut reader = self.reader(bucket, reached, self.last);
+        while let Some(page) = conclusive(reader.next().await)?.map_err(|error| log_ends(reached, error))? {
+            if let Some(record) = page
+                .records
+                .iter()
+                .find(|record| entries::timestamp(record) > Some(time))
+            {
+                return Ok(Index(record.index.0 - 1));
             }
+            reached = page.name.last;
         }
         Ok(self.last)
     }
@@ -211,6 +266,14 @@ fn start(inventory: &Inventory, target: Target) -> Option<SnapshotName> {
     };
     let is_restorable = inventory.spans().iter().any(|it| (it.first..=it.last).contains(&index));
     snapshots.rfind(|snapshot| is_restorable && snapshot.index <= index)
+}
+
+/// Explains the failure to read the entry after `reached`.
+pub(super) fn log_ends(reached: Index, error: Error) -> Error {
+    let Error::Object { .. } = error else { return error };
+    Error::Incomplete(format!(
+        "{error}. Without this page, the restorable range ends at entry {reached}: pass --to-index {reached} to give up the later entries"
+    ))
 }
 
 fn not_found(all: &[Inventory], reason: &str) -> Error {

@@ -3,26 +3,32 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use machine::{Catalog, Index, StateDigest, TimeMs};
+use machine::{Index, Machine, StateDigest};
 use store::EntryTxn;
 use store::log::Record;
 use store::snapshot::Header;
 use store::state::{Backend, State, StateOptions};
 use store::streams::{StreamOptions, Streams};
 
-use super::Request;
+use super::plan::log_ends;
+use super::{Plan, Request};
+use crate::backup::error::conclusive;
 use crate::backup::{Bucket, Error};
+use crate::lifecycle::restore::RestoreEvent;
 use crate::limits::CHECKPOINT_BYTES;
 use crate::raft::{self, Committed, CommittedPayload};
 use crate::replay::player::{Player, Skips};
+
+/// The longest work that a killed restore repeats.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state after the last entry.
 pub(super) struct Reached {
     /// The cluster, index, term and digest.
     pub header: Header,
-    pub time: TimeMs,
-    pub catalog: Arc<Catalog>,
+    pub machine: Machine,
     /// The number of digests that matched, and the number that did not.
     pub digests: (u64, u64),
 }
@@ -35,15 +41,15 @@ struct RollForward {
     compared_mark: Index,
 }
 
-/// Applies the entries of the plan, and makes the result durable. Blocks while it applies a page.
+/// Applies the entries of the plan that the state lacks, and makes the result durable. Blocks while it applies a page.
 pub(super) async fn run(
     bucket: &Bucket,
     request: &Request<'_>,
+    plan: &Plan,
     backend: Arc<dyn Backend>,
     directory: &Path,
     skips: Skips,
 ) -> Result<Reached, Error> {
-    let plan = request.plan;
     let mut player = Player::with_state(request.registry, State::open(backend, StateOptions::default()))?;
     let (environment, options) = (bucket.environment(), StreamOptions::default());
     player.streams = Some(Streams::open_for(environment, directory, options, &player.machine)?);
@@ -54,20 +60,36 @@ pub(super) async fn run(
         digests: (0, 0),
         compared_mark: Index(0),
     };
-    let (mut reader, mut term) = (plan.reader(bucket, plan.last), plan.snapshot.term);
-    while let Some(page) = reader.next().await? {
-        (request.on_progress)(format!("applying entry {} of {}", page.name.first, plan.last));
-        for record in page.records.into_iter().take_while(|record| record.index <= plan.last) {
-            term = record.term;
-            replay.apply(record)?;
+    let mut reader = plan.reader(bucket, replay.player.machine.applied(), plan.last);
+    let (first, mut saved_at) = (plan.snapshot.index.0, environment.clock.now());
+    while replay.player.machine.applied() < plan.last {
+        let applied = replay.player.machine.applied();
+        let (done, total) = (applied.0.saturating_sub(first), plan.last.0 - first);
+        (request.options.on_event)(RestoreEvent::Progress {
+            step: "applying the log",
+            done,
+            total,
+        });
+        let next = reader.next().await;
+        if next.is_err() || environment.clock.now() > saved_at + CHECKPOINT_INTERVAL {
+            replay.checkpoint()?;
+            saved_at = environment.clock.now();
         }
+        let Some(page) = conclusive(next)?.map_err(|error| log_ends(applied, error))? else {
+            break;
+        };
+        page.records
+            .into_iter()
+            .take_while(|record| record.index <= plan.last)
+            .try_for_each(|record| replay.apply(record))?;
         let machine = &replay.player.machine;
         if let Some(theirs) = page.digest.filter(|_| machine.applied() == page.name.last) {
             replay.compare(page.name.last, machine.digest(), theirs)?;
         }
     }
+    reader.require_agreement().await?;
     replay.checkpoint()?;
-    let machine = &replay.player.machine;
+    let machine = replay.player.machine;
     if machine.applied() != plan.last {
         let applied = machine.applied();
         return Err(Error::Replay(format!(
@@ -79,18 +101,21 @@ pub(super) async fn run(
         header: Header {
             cluster: plan.history.cluster,
             index: plan.last,
-            term,
+            term: plan.term_at(plan.last),
             digest: machine.digest(),
             ..Header::default()
         },
-        time: machine.time(),
-        catalog: machine.catalog().clone(),
+        machine,
         digests: replay.digests,
     })
 }
 
 impl RollForward {
     fn apply(&mut self, record: Record) -> Result<(), Error> {
+        // A resumed restore trusts the checkpoint, so it follows all comparisons of the previous entry.
+        if self.player.state.dirty_bytes() >= CHECKPOINT_BYTES {
+            self.checkpoint()?;
+        }
         let index = record.index;
         let committed = Committed::read(record).map_err(|error| Error::Replay(format!("entry {index}: {error}")))?;
         match committed.payload {
@@ -115,9 +140,7 @@ impl RollForward {
             self.compared_mark = mark;
             self.compare(mark, ours, theirs)?;
         }
-        if self.player.state.dirty_bytes() >= CHECKPOINT_BYTES {
-            self.checkpoint()?;
-        }
+
         Ok(())
     }
 
@@ -142,14 +165,17 @@ impl RollForward {
             streams,
             ..
         } = &mut self.player;
+        // The state must not refer to events that a crash would lose.
+        if let Some(streams) = streams {
+            streams.flush()?;
+            streams.sync()?;
+        }
         machine.save(&mut EntryTxn::new(state));
         if let Some(checkpoint) = state.freeze() {
             let written = checkpoint.write()?;
             drop(state.finish(written));
         }
         if let Some(streams) = streams {
-            streams.flush()?;
-            streams.sync()?;
             let trimmed = streams.trimmed();
             streams.remove_trimmed(&trimmed).run()?;
         }

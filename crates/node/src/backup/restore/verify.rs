@@ -1,125 +1,238 @@
 //! Reads every object of a backup, and checks its checksums, digests and position in the log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
 use environment::BoxFuture;
-use machine::Index;
+use environment::objects::ObjectStore;
+use futures::future::try_join_all;
+use machine::tiering::{Segment, State, Step};
+use machine::{Body, Index};
+use store::log::Record;
+use store::streams::tiering::BlockRef;
 
-use super::download;
+use super::download::{self, Downloader};
+use crate::backup::contents::Object;
+use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
-use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName};
+use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
+use crate::storage::error::StorageError;
+use crate::tiering::{self, LostEvents};
+
+const CONCURRENT_BLOCKS: usize = 8;
 
 /// The result of verifying one epoch.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The number of intact snapshots.
-    pub snapshots: u64,
+    /// The intact snapshots and pages.
+    pub intact: Inventory,
     /// The number of intact stream segments.
     pub segments: u64,
     /// The number of distinct entries in intact pages.
     pub entries: u64,
+    /// The number of intact offloaded objects.
+    pub offloaded: u64,
+    /// The number of offloaded objects that have no copy in the backup, if their bucket was not given.
+    pub unchecked: u64,
     /// A description of each object that is missing, damaged or cannot be decrypted.
     pub problems: Vec<String>,
 }
 
-/// Verifies an epoch. `scratch` is an empty directory with space for one snapshot. This call blocks.
+struct Verifier<'a> {
+    bucket: &'a Bucket,
+    history: History,
+    verified: Verified,
+    /// The segments that have been read, with their errors.
+    segments: BTreeMap<SegmentName, Option<String>>,
+    /// The uploads of tiered storage that have begun.
+    uploads: BTreeMap<Index, Arc<Segment>>,
+    /// Those of them that are stored at some restorable entry.
+    stored: BTreeSet<Index>,
+}
+
+/// Verifies an epoch. `tier` is the bucket of tiered storage, and `scratch` is an empty directory with space for one snapshot.
+/// This call blocks.
 ///
 /// # Errors
-/// The destination is unreachable, or the local disk failed.
+/// A bucket is unreachable, or the local disk failed.
 pub fn verify<'a>(
     bucket: &'a Bucket,
+    tier: Option<&'a Arc<dyn ObjectStore>>,
     inventory: &'a Inventory,
     scratch: &'a Path,
 ) -> BoxFuture<'a, Result<Verified, Error>> {
     Box::pin(async move {
-        let (history, mut verified) = (inventory.history, Verified::default());
-        let downloads = scratch.join("downloads");
-        bucket.environment().disk.create_dir_all(&downloads)?;
-        let (path, mut seen) = (downloads.join("object"), BTreeSet::new());
+        let (history, downloads) = (inventory.history, scratch.join("downloads"));
+        let verified = Verified {
+            intact: inventory.clone(),
+            segments: 0,
+            entries: 0,
+            offloaded: 0,
+            unchecked: 0,
+            problems: Vec::new(),
+        };
+        let mut verifier = Verifier {
+            bucket,
+            history,
+            verified,
+            segments: BTreeMap::new(),
+            uploads: BTreeMap::new(),
+            stored: BTreeSet::new(),
+        };
         for name in &inventory.snapshots {
-            let result = verify_snapshot(bucket, history, *name, &path, &mut seen, &mut verified).await;
+            let errors =
+                conclusive(verifier.snapshot(*name, &downloads).await)?.unwrap_or_else(|error| vec![error.to_string()]);
+            download::retain(&*bucket.environment().disk, &downloads, &BTreeSet::new())?;
+            let Verified { intact, problems, .. } = &mut verifier.verified;
+            intact.snapshots.retain(|it| it != name || errors.is_empty());
             // Retention may have deleted the snapshot since it was listed.
-            if result.is_ok() || bucket.snapshots(history).await?.contains(name) {
-                verified.record(result)?;
+            if !errors.is_empty() && bucket.snapshots(history).await?.contains(name) {
+                problems.extend(errors);
             }
-            let continues = |page: &&PageName| page.term_at(name.index).is_some_and(|term| term != name.term);
-            let conflicts = inventory.pages.iter().filter(continues);
+            let conflicts = |page: &&PageName| page.term_at(name.index).is_some_and(|term| term != name.term);
             let describe = |page| format!("the page {page} disagrees with the snapshot {name}");
-            verified.problems.extend(conflicts.map(describe));
+            problems.extend(inventory.pages.iter().filter(conflicts).map(describe));
         }
-        let mut rest = inventory.pages.as_slice();
-        while let Some(first) = rest.first() {
-            // A run ends at a gap or at a page that cannot be read, and the next run starts after it.
-            let remaining = Inventory::new(history, Vec::new(), rest.to_vec());
-            let (chain, mut reached) = (remaining.chain(first.previous()), first.previous());
-            let mut reader = PageReader::new(bucket, history, (reached, first.previous_term), chain);
-            let result = loop {
-                match reader.next().await {
-                    Ok(Some(page)) => {
-                        (reached, verified.entries) = (page.name.last, verified.entries + page.records.len() as u64)
-                    }
-                    ended => break ended.map(drop),
-                }
-            };
-            let read = rest.iter().take_while(|page| page.last <= reached).count();
-            let failed = rest.get(read).filter(|_| result.is_err());
-            let oldest = match failed {
-                Some(_) => bucket.snapshots(history).await?.first().map(|snapshot| snapshot.index),
-                None => None,
-            };
-            if failed.is_none_or(|page| page.last >= oldest.unwrap_or(Index(0))) {
-                verified.record(result)?;
-            }
-            rest = &rest[(read + usize::from(failed.is_some())).max(1)..];
-        }
-        Ok(verified)
+        verifier.pages(inventory).await?;
+        verifier
+            .offloaded(tier)
+            .await
+            .map_err(|error| Error::Incomplete(format!("cannot verify the offloaded objects: {error}")))?;
+        verifier.verified.segments = verifier.segments.values().filter(|error| error.is_none()).count() as u64;
+        Ok(verifier.verified)
     })
 }
 
-impl Verified {
-    fn record(&mut self, result: Result<(), Error>) -> Result<(), Error> {
-        match result {
-            Err(error) if error.is_transient() => return Err(error),
-            Err(error) => self.problems.push(error.to_string()),
-            Ok(()) => {}
+impl Verifier<'_> {
+    /// Returns the errors of the snapshot's segments.
+    async fn snapshot(&mut self, name: SnapshotName, directory: &Path) -> Result<Vec<String>, Error> {
+        let (bucket, history) = (self.bucket, self.history);
+        let objects = bucket.manifest(history, name).await?.segments;
+        let (_, reader) = Downloader::new(bucket, history, name, objects.clone(), &drop)
+            .snapshot(directory)
+            .await?;
+        let (header, mut tiering) = (reader.header().clone(), State::default());
+        let rows = reader.rows(|table, key, row| tiering.load_row(table, &key, &row).map_err(StorageError::from));
+        rows.map_err(|error| Error::damaged(&name.key(history), error))?;
+        self.uploads.extend(
+            tiering
+                .stored()
+                .chain(tiering.uploading.values())
+                .map(|it| (it.upload, it.clone())),
+        );
+        self.stored.extend(tiering.stored().map(|it| it.upload));
+
+        let objects: BTreeMap<_, _> = objects.into_iter().map(|it| (it.contents(), it)).collect();
+        let mut errors = Vec::new();
+        for (stream, extent) in &header.streams {
+            for segment in &extent.segments {
+                let omitted = || Error::damaged(&name.manifest_key(history), format!("it omits a segment of {stream}"));
+                let object = objects
+                    .get(&(stream.clone(), segment.base, segment.digest))
+                    .ok_or_else(omitted)?;
+                if !self.segments.contains_key(object) {
+                    let read = conclusive(bucket.check(history, &Object::Segment(object.clone().into())).await)?;
+                    self.segments
+                        .insert(object.clone(), read.err().map(|error| error.to_string()));
+                }
+                errors.extend(self.segments[object].clone());
+            }
+        }
+        Ok(errors)
+    }
+
+    async fn pages(&mut self, inventory: &Inventory) -> Result<(), Error> {
+        let (mut rest, mut failures) = (inventory.clone(), BTreeMap::new());
+        let oldest = inventory
+            .snapshots
+            .first()
+            .map_or(Index(u64::MAX), |oldest| oldest.index);
+        while let Some(first) = rest.pages.first() {
+            // A run ends at a gap or at an entry that cannot be read, and the next run starts after it.
+            let mut reached = first.previous();
+            let mut reader = PageReader::new(
+                self.bucket,
+                self.history,
+                (reached, first.previous_term),
+                rest.chain(reached),
+            );
+            loop {
+                match conclusive(reader.next().await)? {
+                    Ok(Some(page)) => {
+                        (reached, self.verified.entries) =
+                            (page.name.last, self.verified.entries + page.records.len() as u64);
+                        page.records
+                            .iter()
+                            .filter(|record| record.index > oldest)
+                            .for_each(|record| self.follow_uploads(record));
+                    }
+                    Err(Error::Conflict(reason)) => break self.verified.problems.push(reason),
+                    Ok(None) | Err(_) => break,
+                }
+            }
+            failures.extend(reader.failures);
+            rest.pages.retain(|page| page.previous() > reached);
+        }
+        self.verified.intact.pages.retain(|page| !failures.contains_key(page));
+        // Retention may have deleted pages since they were listed.
+        let retained = self
+            .bucket
+            .snapshots(self.history)
+            .await?
+            .first()
+            .map(|snapshot| snapshot.index);
+        failures.retain(|page, _| Some(page.last) >= retained);
+        self.verified.problems.extend(failures.into_values());
+        Ok(())
+    }
+
+    fn follow_uploads(&mut self, record: &Record) {
+        let Some(Body::StepTiering(step)) = entries::control_body(record) else {
+            return;
+        };
+        match step {
+            Step::Begin { segment } => self.uploads.extend([(
+                record.index,
+                Arc::new(Segment {
+                    upload: record.index,
+                    ..segment
+                }),
+            )]),
+            Step::Commit { upload, .. } => self.stored.extend([upload]),
+            Step::Retire | Step::Forget { .. } => {}
+        }
+    }
+
+    async fn offloaded(&mut self, tier: Option<&Arc<dyn ObjectStore>>) -> Result<(), tiering::Error> {
+        let (environment, cluster) = (self.bucket.environment(), self.history.cluster);
+        let tier = tier.map(|store| tiering::bucket::Bucket::new(environment, store, cluster));
+        let copies = tiering::bucket::Bucket::of_copies(environment, self.bucket.store(), cluster);
+        let (listed, mut reads) = (copies.list().await?, Vec::new());
+        for block in self
+            .stored
+            .iter()
+            .filter_map(|upload| self.uploads.get(upload))
+            .flat_map(BlockRef::all)
+        {
+            let copy = listed.contains_key(&copies.key(&block)).then_some(&copies);
+            self.verified.unchecked += u64::from(tier.is_none() && copy.is_none());
+            reads.extend(tier.iter().chain(copy).map(|bucket| (bucket, block.clone())));
+        }
+        for batch in reads.chunks(CONCURRENT_BLOCKS) {
+            for problem in try_join_all(batch.iter().map(|(bucket, block)| problem_of(bucket, block))).await? {
+                self.verified.offloaded += u64::from(problem.is_none());
+                self.verified.problems.extend(problem);
+            }
         }
         Ok(())
     }
 }
 
-async fn verify_snapshot(
-    bucket: &Bucket,
-    history: History,
-    name: SnapshotName,
-    path: &Path,
-    seen: &mut BTreeSet<SegmentName>,
-    verified: &mut Verified,
-) -> Result<(), Error> {
-    let disk = &bucket.environment().disk;
-    let clear = || {
-        let entries = path.parent().map_or(Ok(Vec::new()), |scratch| disk.list(scratch))?;
-        entries.iter().try_for_each(|it| {
-            if it.is_dir {
-                disk.remove_dir_all(&it.path)
-            } else {
-                disk.remove_file(&it.path)
-            }
-        })
-    };
-    clear()?;
-    let reader = download::snapshot(bucket, history, name, path).await?;
-    let header = reader.header().clone();
-    let rows = reader.rows(|_, _, _| Ok::<(), store::snapshot::Error>(()));
-    rows.map_err(|error| Error::damaged(&name.key(history), error))?;
-    for (segment, extent) in download::segment_names(bucket, history, name, &header).await? {
-        if !seen.contains(&segment) {
-            clear()?;
-            download::segment(bucket, &segment.key(history), extent, path).await?;
-            verified.segments += 1;
-            seen.insert(segment);
-        }
+async fn problem_of(bucket: &tiering::bucket::Bucket, block: &BlockRef) -> Result<Option<String>, tiering::Error> {
+    match bucket.get(block).await {
+        Ok(_) | Err(tiering::Error::Tombstone) => Ok(None),
+        Err(error) if error.is_wrong_contents() => Ok(Some(format!("{error} ({})", LostEvents::of_block(block)))),
+        Err(error) => Err(error),
     }
-    verified.snapshots += 1;
-    Ok(clear()?)
 }

@@ -16,6 +16,8 @@ pub struct Coverage {
     pub tail: Option<Index>,
     /// The last entry that can be restored, and its log time.
     pub restorable: Option<(Index, TimeMs)>,
+    /// The entry from which all up to `restorable` can be restored, and its log time.
+    pub oldest: Option<(Index, TimeMs)>,
     /// The size of the pages that were added since the newest snapshot.
     pub log_bytes: u64,
     /// The entry after which the pages are consecutive up to `tail`.
@@ -30,6 +32,7 @@ impl Coverage {
             page: None,
             tail: None,
             restorable: None,
+            oldest: None,
             log_bytes: 0,
             run_start: Index(0),
         }
@@ -42,7 +45,7 @@ impl Coverage {
 
     /// Treats everything up to the tail as unrestorable, until a new snapshot is complete.
     pub fn require_snapshot(&mut self) {
-        (self.restorable, self.run_start) = (None, self.tail.unwrap_or_default());
+        (self.restorable, self.oldest, self.run_start) = (None, None, self.tail.unwrap_or_default());
     }
 
     pub fn add_page(&mut self, page: PageName) {
@@ -62,11 +65,19 @@ impl Coverage {
             return;
         }
         (self.snapshot, self.log_bytes) = (Some(snapshot), 0);
+        if self.restorable.is_none_or(|(index, _)| index < snapshot.index) {
+            self.oldest = Some((snapshot.index, snapshot.time));
+        }
         self.restorable = self.restorable.max(Some((snapshot.index, snapshot.time)));
         if self.tail.is_none() {
             self.restart_after(snapshot.index);
         }
         self.extend_restorable(self.page.map(|page| page.time).unwrap_or_default());
+    }
+
+    /// Records that no entry before `snapshot` can be restored.
+    pub fn start_at(&mut self, snapshot: SnapshotName) {
+        self.oldest = self.oldest.map(|oldest| oldest.max((snapshot.index, snapshot.time)));
     }
 
     /// Extends the restorable range to the tail, if it reaches the last run of pages.

@@ -1,14 +1,14 @@
 //! Checks periodically that the objects of a restore to the last entry still exist, and that this node can decrypt them.
-//! Only `backup verify` reads their contents.
+//! A large backup is listed as a whole much less often.
 
 use std::time::Duration;
 
 use environment::objects::ObjectError;
 use machine::Index;
-use tracing::warn;
 
 use super::coverage::Coverage;
 use super::{UPLOAD_INTERVAL, Uploader};
+use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
 use crate::backup::{Error, History, Inventory, SnapshotName};
 
@@ -20,7 +20,7 @@ pub(super) async fn run(uploader: Uploader) {
     let Uploader { watch, progress, .. } = &uploader;
     let mut due_at = None;
     while watch.pause(UPLOAD_INTERVAL).await {
-        let Some(coverage) = progress.coverage().filter(|_| progress.lock().is_uploader) else {
+        let Some(coverage) = progress.own_coverage() else {
             // A node checks as soon as it becomes the uploader.
             due_at = None;
             progress.record("check the backup", &Ok(()));
@@ -36,21 +36,13 @@ pub(super) async fn run(uploader: Uploader) {
 }
 
 impl Uploader {
-    /// Reports a gap and requests a snapshot if an object is lost. Fails only if the check is inconclusive.
+    /// Starts a round of the scrub if an object is lost. Fails only if the check is inconclusive.
     async fn check_integrity(&self, coverage: &Coverage) -> Result<(), Error> {
         let Some((snapshot, (last, _))) = coverage.snapshot.zip(coverage.restorable) else {
             return Ok(());
         };
-        let history = coverage.history;
-        let error = match self.require_objects(history, snapshot, last).await {
-            Err(error) if !error.is_transient() => error,
-            result => return result,
-        };
-        // After a newer snapshot, retention may have deleted the objects.
-        if self.bucket.snapshots(history).await?.pop() <= Some(snapshot) {
-            warn!(%error, "the backup cannot be restored: it has a gap, and continues from a new snapshot");
-            self.progress.update(history, Coverage::require_snapshot);
-            self.progress.record_gap(self.watch.now());
+        if let Err(error) = conclusive(self.require_objects(coverage.history, snapshot, last).await)? {
+            self.progress.report(&error);
         }
         Ok(())
     }
@@ -60,9 +52,8 @@ impl Uploader {
         let bucket = &self.bucket;
         let segments = bucket.manifest(history, snapshot).await?.segments;
         bucket.require_readable(&snapshot.key(history)).await?;
-        let mut existing = bucket.segments(history).await?;
-        existing.sort_unstable();
-        if let Some(missing) = segments.iter().find(|it| existing.binary_search(it).is_err()) {
+        let existing = bucket.segments(history).await?;
+        if let Some(missing) = segments.iter().find(|it| !existing.contains_key(it)) {
             let (key, error) = (missing.key(history), ObjectError::NotFound);
             return Err(Error::Object { key, error });
         }

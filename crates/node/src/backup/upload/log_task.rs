@@ -7,6 +7,7 @@ use machine::Index;
 use tracing::{info, warn};
 
 use super::coverage::Coverage;
+use super::loss_task::DestinationRecord;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::{Error, History, Page};
 use crate::limits::SKIPPED_TERMS;
@@ -30,11 +31,13 @@ struct LogTask {
     /// Whether the end of the backup is known to match this node's log.
     is_verified: bool,
     was_leader: bool,
+    destination: DestinationRecord,
 }
 
 pub(super) async fn run(uploader: Uploader) {
     let (watch, progress) = (uploader.watch.clone(), uploader.progress.clone());
     let mut task = LogTask {
+        destination: uploader.read_destination().await,
         uploader,
         listed_at: None,
         stalled_since: None,
@@ -85,6 +88,9 @@ impl LogTask {
         if is_leader != std::mem::replace(&mut self.was_leader, is_leader) {
             (self.listed_at, self.stalled_since) = (None, None);
         }
+        if std::mem::take(&mut progress.lock().is_listing_due) {
+            self.listed_at = None;
+        }
         let known = progress.coverage().filter(|coverage| coverage.history == history);
         let is_behind = |coverage: &Coverage| coverage.tail < Some(summary.applied) || coverage.lacks_snapshot();
         let interval = if !is_leader && known.as_ref().is_some_and(is_behind) {
@@ -96,6 +102,9 @@ impl LogTask {
             Some(known) if self.listed_at.is_some_and(|at| now - at < interval) => known,
             Some(_) | None => self.list(history, known).await?,
         };
+        if coverage.snapshot.is_some() {
+            self.uploader.record_destination(history, &mut self.destination).await;
+        }
         if coverage.tail < Some(summary.applied) {
             self.stalled_since.get_or_insert(now);
         }
@@ -129,7 +138,11 @@ impl LogTask {
             watch,
             ..
         } = &self.uploader;
-        let newest = bucket.snapshots(history).await?.pop();
+        let snapshots = bucket.snapshots(history).await?;
+        let newest = snapshots.last().copied();
+        if newest.is_none() {
+            self.uploader.report_if_vanished(history, &mut self.destination).await?;
+        }
         // If the known snapshot has disappeared, the objects were deleted, and nothing that was known still holds.
         let is_deleted = known.is_some_and(|known| known.snapshot > newest);
         let known = known.filter(|_| !is_deleted && !progress.lock().has_conflict);
@@ -145,6 +158,11 @@ impl LogTask {
         let mut coverage = known.and(state.coverage).unwrap_or(Coverage::empty(history));
         pages.into_iter().for_each(|page| coverage.add_page(page));
         newest.into_iter().for_each(|snapshot| coverage.add_snapshot(snapshot));
+        snapshots
+            .first()
+            .into_iter()
+            .for_each(|oldest| coverage.start_at(*oldest));
+        state.is_scrub_due |= known.is_none();
         if known.is_none() || coverage.tail != tail {
             (self.stalled_since, self.is_verified) = (None, false);
         }
@@ -172,7 +190,7 @@ impl LogTask {
             return Ok(false);
         } else if let Some(name) = coverage.page.filter(|page| page.last == index && index >= log.first()) {
             match bucket.page(coverage.history, name).await {
-                Ok(theirs) => self.read(index, index).await?.last() == theirs.records.last(),
+                Ok(theirs) => self.uploader.read_page(index, index).await?.last() == theirs.records.last(),
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     warn!(%error, "the end of the backup is unreadable: the backup continues from a new snapshot");
@@ -215,7 +233,7 @@ impl LogTask {
                 progress.update(history, |coverage| coverage.restart_after(start));
                 continue;
             };
-            let records = self.read(tail.next(), summary.applied).await?;
+            let records = self.uploader.read_page(tail.next(), summary.applied).await?;
             let (applied, digest) = (summary.applied, summary.digest.clone());
             let encode = move || {
                 Ok(Page::of(records, previous_term).map(|mut page| {
@@ -234,10 +252,13 @@ impl LogTask {
         }
         Ok(())
     }
+}
 
-    async fn read(&self, first: Index, last: Index) -> Result<Vec<store::log::Record>, Error> {
-        let log = self.uploader.log.clone();
+impl Uploader {
+    /// Reads the entries from `first` to `last`, or as many as fit in a page.
+    pub(super) async fn read_page(&self, first: Index, last: Index) -> Result<Vec<store::log::Record>, Error> {
+        let log = self.log.clone();
         let read = move || Ok(log.read(first, last.next(), PAGE_BYTES)?);
-        Ok(self.uploader.maintenance.work("backup read", read).await?)
+        Ok(self.maintenance.work("backup read", read).await?)
     }
 }

@@ -2,19 +2,28 @@
 
 mod coverage;
 mod hold_task;
+mod idle_task;
 mod integrity_task;
 mod log_task;
+mod loss_task;
 mod progress;
+mod repair;
 mod retention;
+mod reuse;
+mod scrub_task;
 mod snapshot_task;
-mod state_files;
+mod snapshot_upload;
+mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use environment::objects::ObjectStore;
+use machine::TimeMs;
 use store::log::Log;
+use store::streams::StreamReader;
 
+pub use loss_task::DESTINATION_FILE;
 pub use progress::BackupProgress;
 
 use super::Bucket;
@@ -39,6 +48,10 @@ pub struct Options {
     pub snapshot_interval: Duration,
     /// The size of the log since the newest snapshot below which no snapshot is uploaded before its time.
     pub snapshot_log_bytes_min: u64,
+    /// The bytes per day that the scrub may read.
+    pub scrub_bytes: u64,
+    /// Whether the leader copies the objects of tiered storage to the destination.
+    pub copies_offloaded: bool,
 }
 
 /// The dependencies of the backup tasks.
@@ -51,6 +64,7 @@ pub struct Uploader {
     pub gate: LeaderGate,
     pub group: Group,
     pub log: Log,
+    pub streams: StreamReader,
     pub maintenance: Maintenance,
     pub disk_space: DiskSpace,
 }
@@ -63,6 +77,19 @@ impl Uploader {
         self.spawn("backup snapshots", snapshot_task::run);
         self.spawn("backup check", integrity_task::run);
         self.spawn("backup retention", retention::run);
+        self.spawn("backup scrub", scrub_task::run);
+        self.spawn("backup losses", loss_task::run);
+        self.spawn("backup idle", idle_task::run);
+    }
+
+    fn wall_time(&self) -> TimeMs {
+        TimeMs(self.watch.environment.clock.wall_ms())
+    }
+
+    /// Returns the start of the retention window. Log time follows a majority of the clocks, so one wrong clock cannot move it.
+    fn window_start(&self) -> TimeMs {
+        let window_ms = u64::try_from(self.options.retention.as_millis()).unwrap_or(u64::MAX);
+        TimeMs(self.watch.state.time().0.saturating_sub(window_ms))
     }
 
     /// Spawns a task that is cancelled before the node closes its log.

@@ -1,15 +1,18 @@
 //! The state that the backup tasks share, and that the status and the metrics report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{Environment, Instant};
-use machine::{BackupStatus, Index, TimeMs};
+use environment::objects::ObjectError;
+use environment::{Clock, Environment, Instant};
+use machine::{BackupJob, BackupStatus, Index, TimeMs};
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{info, warn};
 
 use super::coverage::Coverage;
-use crate::backup::{Error, History};
+use crate::backup::scrub::Job;
+use crate::backup::{Error, History, SnapshotName};
 
 /// The time that a stopping node waits for the upload of its last entries.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -19,9 +22,28 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct BackupProgress {
     destination: String,
     started: Instant,
+    clock: Arc<dyn Clock>,
     state: Mutex<State>,
+    pub(super) snapshot_job: Job,
+    pub(super) scrub_job: Job,
+    pub(super) accept_job: Job,
+    /// Held by retention and by the scrub, which would take expired objects for lost ones.
+    pub(super) deletions: environment::channel::Mutex<()>,
 }
 
+/// The result of the scrub's last round.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub verified: Option<TimeMs>,
+    /// The keys of the objects that are missing or unreadable.
+    pub bad: BTreeSet<String>,
+    /// The snapshots that need such an object.
+    pub unusable: BTreeSet<SnapshotName>,
+    /// The newest snapshot, if it or its predecessor is unusable.
+    pub insufficient: Option<SnapshotName>,
+}
+
+#[derive(Default)]
 pub(super) struct State {
     /// The contents of the destination, once it has been listed.
     pub coverage: Option<Coverage>,
@@ -36,28 +58,60 @@ pub(super) struct State {
     gaps: u64,
     pub uploaded_bytes: u64,
     failures: u64,
-    /// The last error of each task that is failing.
-    errors: BTreeMap<&'static str, String>,
+    /// The start of each task's consecutive failures, and the last of them.
+    errors: BTreeMap<&'static str, (Instant, String)>,
+    /// `None` until this node has listed the whole backup as its uploader.
+    pub findings: Option<Findings>,
+    /// The unreadable objects that other tasks have met since the scrub's last round, as in `Scrub::bad`.
+    pub reported: BTreeMap<String, bool>,
+    pub is_scrub_due: bool,
+    pub is_listing_due: bool,
+    pub repairs: u64,
+    /// The time from which the snapshot that is being uploaded counts as overdue.
+    pub snapshot_deadline: Option<Instant>,
+    pub losses: Vec<String>,
+    pub is_loss_check_due: bool,
+    /// The earlier epochs that retention may delete, provided that they still end with the given entry.
+    pub released: BTreeMap<History, Index>,
 }
 
 impl BackupProgress {
-    pub fn new(destination: String, now: Instant) -> BackupProgress {
-        let state = Mutex::new(State {
-            coverage: None,
-            is_uploader: false,
-            has_conflict: false,
-            complete_at: None,
-            gap_at: None,
-            gaps: 0,
-            uploaded_bytes: 0,
-            failures: 0,
-            errors: BTreeMap::new(),
-        });
+    pub fn new(destination: String, clock: Arc<dyn Clock>) -> BackupProgress {
         BackupProgress {
             destination,
-            started: now,
-            state,
+            started: clock.now(),
+            clock,
+            state: Mutex::default(),
+            snapshot_job: Job::default(),
+            scrub_job: Job::default(),
+            accept_job: Job::default(),
+            deletions: Default::default(),
         }
+    }
+
+    pub(crate) fn jobs(&self) -> [(BackupJob, &Job); 3] {
+        [
+            (BackupJob::Snapshot, &self.snapshot_job),
+            (BackupJob::Scrub, &self.scrub_job),
+            (BackupJob::AcceptLoss, &self.accept_job),
+        ]
+    }
+
+    /// Returns the coverage if this node is the one that uploads.
+    pub(super) fn own_coverage(&self) -> Option<Coverage> {
+        let state = self.lock();
+        state.coverage.filter(|_| state.is_uploader)
+    }
+
+    /// Has the scrub repair the cause of an error about the backup's contents.
+    pub(super) fn report(&self, error: &Error) {
+        let mut state = self.lock();
+        if let Error::Object { key, error } = error
+            && *error != ObjectError::NotFound
+        {
+            state.reported.insert(key.clone(), error.is_loss());
+        }
+        state.is_scrub_due = true;
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -88,7 +142,12 @@ impl BackupProgress {
             Ok(()) => {}
             Err(error) => {
                 state.failures += 1;
-                if state.errors.insert(task, format!("cannot {task}: {error}")).is_none() {
+                let since = state.errors.get(task).map_or(self.clock.now(), |(since, _)| *since);
+                if state
+                    .errors
+                    .insert(task, (since, format!("cannot {task}: {error}")))
+                    .is_none()
+                {
                     warn!(destination = self.destination, %error, "backup: cannot {task}; retrying");
                 }
             }
@@ -106,13 +165,26 @@ impl BackupProgress {
         let behind_ms = restorable
             .filter(|_| is_failing)
             .map_or(0, |(_, time)| log_time.0.saturating_sub(time.0));
+        let age_ms = |time: TimeMs| self.clock.wall_ms().saturating_sub(time.0);
+        let (findings, failing) = (
+            state.findings.as_ref().filter(|_| state.is_uploader),
+            state.errors.values().min(),
+        );
         BackupStatus {
             destination: self.destination.clone(),
             restorable,
             log_time,
             age_ms: milliseconds(state.complete_at.unwrap_or(self.started).min(now)).max(behind_ms),
             gap_age_ms: state.gap_at.map(|at| milliseconds(at.min(now))),
-            error: state.errors.values().next().cloned(),
+            error: failing.map(|(_, error)| error.clone()),
+            failing_ms: failing.map(|(since, _)| milliseconds(now.min(*since))),
+            oldest: findings.and(coverage).and_then(|coverage| coverage.oldest),
+            snapshot_age_ms: coverage.and_then(|coverage| Some(age_ms(coverage.snapshot?.time))),
+            is_snapshot_overdue: state.snapshot_deadline.is_some_and(|deadline| deadline <= now),
+            verified_age_ms: findings.and_then(|findings| findings.verified).map(age_ms),
+            damaged_objects: findings.map_or(0, |findings| findings.bad.len() as u64),
+            losses: state.losses.clone(),
+            repairs: state.repairs,
             gaps: state.gaps,
             failures: state.failures,
             uploaded_bytes: state.uploaded_bytes,
@@ -125,7 +197,9 @@ impl BackupProgress {
         let is_pending = || {
             let state = self.lock();
             let is_behind = |coverage: Coverage| coverage.tail < Some(applied) || coverage.lacks_snapshot();
-            state.is_uploader && state.errors.is_empty() && state.coverage.is_some_and(is_behind)
+            state.is_uploader
+                && !state.errors.keys().any(|task| task.starts_with("upload"))
+                && state.coverage.is_some_and(is_behind)
         };
         while is_pending() && environment.clock.now() < deadline {
             environment.sleep(FLUSH_POLL_INTERVAL).await;

@@ -1,27 +1,48 @@
 //! Deletes the objects that no restore within the retention window needs. It touches only this cluster's directory.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use environment::Instant;
 use futures::{StreamExt, TryStreamExt};
 use machine::{Index, TimeMs};
 use tracing::info;
 
 use super::Uploader;
+use crate::backup::contents::Object;
+use crate::backup::error::conclusive;
+use crate::backup::names::SegmentName;
 use crate::backup::{Error, History, SnapshotName};
+use crate::storage::FILE_SNAPSHOT_LEVEL;
 
-const INTERVAL_MAX: Duration = Duration::from_secs(600);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The time between the completion of a snapshot and the deletion of earlier unfinished uploads. A manifest that another node
+/// was writing has arrived by then.
+const ABANDONMENT_DELAY: Duration = Duration::from_secs(300);
+const VERIFIED_FOR: Duration = Duration::from_hours(12);
 const CONCURRENT_DELETIONS: usize = 8;
+
+/// The work of earlier runs.
+#[derive(Default)]
+struct Collected {
+    /// The snapshot before the window and the newest one, at the last completed run. Nothing more expires until one changes.
+    expired: Option<(SnapshotName, Option<SnapshotName>)>,
+    /// The base at that run.
+    base: Option<SnapshotName>,
+    /// The objects that were read recently, and the time until which they need not be read again.
+    verified: BTreeMap<String, Instant>,
+    /// A snapshot, and the time from which the unfinished uploads before it count as abandoned.
+    abandoning: Option<(Index, Instant)>,
+    /// The index before which abandoned uploads have been deleted.
+    swept: Index,
+}
 
 pub(super) async fn run(uploader: Uploader) {
     let interval = (uploader.options.retention / 4).clamp(Duration::from_secs(1), INTERVAL_MAX);
-    let mut collected = None;
+    let mut collected = Collected::default();
     while uploader.watch.pause(interval).await {
-        let coverage = uploader
-            .progress
-            .coverage()
-            .filter(|_| uploader.progress.lock().is_uploader);
-        let result = match coverage {
+        let result = match uploader.progress.own_coverage() {
             Some(coverage) if uploader.gate.confirm().await.is_ok() => {
                 uploader.enforce_retention(coverage.history, &mut collected).await
             }
@@ -41,28 +62,97 @@ fn base(snapshots: &[SnapshotName], window_start: TimeMs) -> Option<SnapshotName
 }
 
 impl Uploader {
-    /// `collected` is the base of the last completed run. Nothing more expires until the base changes.
-    async fn enforce_retention(&self, history: History, collected: &mut Option<SnapshotName>) -> Result<(), Error> {
-        // Log time follows a majority of the clocks, so one wrong clock cannot expire the backup.
-        let window_ms = u64::try_from(self.options.retention.as_millis()).unwrap_or(u64::MAX);
-        let window_start = TimeMs(self.watch.state.time().0.saturating_sub(window_ms));
-        let snapshots = self.bucket.snapshots(history).await?;
-        let base = base(&snapshots, window_start);
-        let Some(base) = base.filter(|base| Some(*base) != *collected) else {
+    async fn enforce_retention(&self, history: History, collected: &mut Collected) -> Result<(), Error> {
+        let _deletions = self.progress.deletions.lock().await;
+        let Some(unusable) = self.progress.lock().findings.as_ref().map(|it| it.unusable.clone()) else {
             return Ok(());
         };
-        let base = self
-            .second_base(history, &snapshots)
-            .await?
-            .map_or(base, |second| second.min(base));
-        self.delete_before(history, base.index).await?;
-        for earlier in self.bucket.histories(history.cluster).await? {
-            if earlier.epoch.number < history.epoch.number && self.last_time(earlier).await? <= window_start {
+        let window_start = self.window_start();
+        collected.verified.retain(|_, until| self.watch.now() < *until);
+        let mut usable = self.bucket.snapshots(history).await?;
+        let oldest = usable.first().copied();
+        usable.retain(|snapshot| !unusable.contains(snapshot));
+        self.delete_abandoned(history, usable.last().map(|it| it.index).unwrap_or_default(), collected)
+            .await?;
+        let Some(expiring) = base(&usable, window_start) else {
+            return Ok(());
+        };
+        let current = Some((expiring, usable.last().copied()));
+        if collected.expired != current {
+            let base = self
+                .second_base(history, &usable)
+                .await?
+                .map_or(expiring, |second| second.min(expiring));
+            if collected.base != Some(base) {
+                // If the base is damaged, the scrub repairs it or marks it as unusable before the next run.
+                let replaced = usable.first().copied().filter(|first| *first != base);
+                if oldest != Some(base) && !self.is_intact(history, base, replaced, collected).await? {
+                    return Ok(());
+                }
+                self.progress.update(history, |coverage| coverage.start_at(base));
+                self.delete_before(history, base.index).await?;
+            }
+            (collected.expired, collected.base) = (current, Some(base));
+        }
+        let released = self.progress.lock().released.clone();
+        for (earlier, last) in released {
+            let end = self.bucket.newest(earlier).await?;
+            if end.last_entry() <= last
+                && end.last_time() <= window_start
+                && self.is_intact(history, expiring, None, collected).await?
+            {
                 self.delete_before(earlier, Index(u64::MAX)).await?;
+                self.bucket.delete_notes(earlier).await?;
+                self.progress.lock().released.remove(&earlier);
             }
         }
-        *collected = Some(base);
+
         Ok(())
+    }
+
+    /// Reads the objects of `base`, except for the segments on which the snapshot `replaced` depends as well.
+    async fn is_intact(
+        &self,
+        history: History,
+        base: SnapshotName,
+        replaced: Option<SnapshotName>,
+        collected: &mut Collected,
+    ) -> Result<bool, Error> {
+        let read = async {
+            let shared = match replaced {
+                Some(replaced) => self.objects_of(history, replaced).await?,
+                None => BTreeSet::new(),
+            };
+            let own = self
+                .objects_of(history, base)
+                .await?
+                .into_iter()
+                .filter(|it| it.is_state_file() || !shared.contains(it));
+            let objects: Vec<_> = own
+                .map(|it| Object::Segment(it.into()))
+                .chain([Object::Snapshot(base)])
+                .collect();
+            for object in objects {
+                if let Entry::Vacant(unread) = collected.verified.entry(object.key(history)) {
+                    self.bucket.check(history, &object).await?;
+                    unread.insert(self.watch.now() + VERIFIED_FOR);
+                }
+            }
+            Ok(())
+        };
+        Ok(conclusive(read.await)?
+            .inspect_err(|error| self.progress.report(error))
+            .is_ok())
+    }
+
+    async fn objects_of(&self, history: History, snapshot: SnapshotName) -> Result<BTreeSet<SegmentName>, Error> {
+        Ok(self
+            .bucket
+            .manifest(history, snapshot)
+            .await?
+            .segments
+            .into_iter()
+            .collect())
     }
 
     /// Returns the newest snapshot that shares no state file with the newest of all, or else the oldest. A row snapshot needs none.
@@ -70,62 +160,80 @@ impl Uploader {
         let Some((newest, older)) = snapshots.split_last() else {
             return Ok(None);
         };
-        let objects = self.bucket.manifest(history, *newest).await?.segments.into_iter();
-        let files: BTreeSet<_> = objects.filter(|object| object.is_state_file()).collect();
+        let mut files = self.objects_of(history, *newest).await?;
+        files.retain(SegmentName::is_state_file);
         if files.is_empty() {
             return Ok(None);
         }
         for snapshot in older.iter().rev() {
-            if !self
-                .bucket
-                .manifest(history, *snapshot)
-                .await?
-                .segments
-                .iter()
-                .any(|object| files.contains(object))
-            {
+            if self.objects_of(history, *snapshot).await?.is_disjoint(&files) {
                 return Ok(Some(*snapshot));
             }
         }
         Ok(older.first().copied())
     }
 
-    async fn last_time(&self, history: History) -> Result<TimeMs, Error> {
-        let newest = self.bucket.snapshots(history).await?.pop();
-        let (index, time) = newest
-            .map(|snapshot| (snapshot.index, snapshot.time))
-            .unwrap_or_default();
-        let pages = self.bucket.pages(history, index).await?;
-        Ok(pages.iter().map(|page| page.time).fold(time, TimeMs::max))
+    async fn delete_abandoned(&self, history: History, newest: Index, collected: &mut Collected) -> Result<(), Error> {
+        match collected.abandoning {
+            Some((before, due_at)) if due_at <= self.watch.now() => {
+                self.delete_all(history, self.unreferenced(history, before).await?)
+                    .await?;
+                (collected.abandoning, collected.swept) = (None, before);
+            }
+            // A node of an earlier release completes its upload even after a later snapshot.
+            None if newest > collected.swept && self.watch.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL => {
+                collected.abandoning = Some((newest, self.watch.now() + ABANDONMENT_DELAY.min(self.options.retention)))
+            }
+            Some(_) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the objects of no complete snapshot. Those from the index `before` on may belong to a running upload.
+    async fn unreferenced(&self, history: History, before: Index) -> Result<Vec<String>, Error> {
+        let (files, mut segments) = (
+            self.bucket.snapshot_files(history).await?,
+            self.bucket.segments(history).await?,
+        );
+        let complete = self.bucket.snapshots(history).await?;
+        segments.retain(|segment, _| segment.index < before);
+        for snapshot in &complete {
+            match conclusive(self.objects_of(history, *snapshot).await)? {
+                Ok(needed) => segments.retain(|segment, _| !needed.contains(segment)),
+                // A restore can find the objects without the manifest.
+                Err(_) => segments.retain(|segment, _| segment.index > snapshot.index),
+            }
+        }
+        let files = files
+            .iter()
+            .filter(|file| file.index < before && !complete.contains(file));
+        Ok(files
+            .map(|it| it.key(history))
+            .chain(segments.keys().map(|it| it.key(history)))
+            .collect())
     }
 
     /// Deletes everything that only a restore to an entry before `base` would need.
     async fn delete_before(&self, history: History, base: Index) -> Result<(), Error> {
-        let bucket = &self.bucket;
-        let snapshots = bucket.snapshots(history).await?;
-        let (expired, retained): (Vec<_>, Vec<_>) = snapshots.into_iter().partition(|it| it.index < base);
-        let mut needed = BTreeSet::new();
-        for snapshot in retained {
-            needed.extend(bucket.manifest(history, snapshot).await?.segments);
-        }
         // Manifests are deleted first, so that an interruption never leaves one whose objects are missing.
-        for snapshot in &expired {
-            bucket.delete(&snapshot.manifest_key(history)).await?;
+        for snapshot in self.bucket.snapshots(history).await? {
+            if snapshot.index < base {
+                self.bucket.delete(&snapshot.manifest_key(history)).await?;
+            }
         }
-        // Objects with a later index may belong to an upload that is still running.
-        let files = bucket.snapshot_files(history).await?.into_iter();
-        let mut keys: Vec<String> = files.filter(|it| it.index < base).map(|it| it.key(history)).collect();
-        let segments = bucket.segments(history).await?.into_iter();
-        let unused = segments.filter(|it| it.index < base && !needed.contains(it));
-        keys.extend(unused.map(|it| it.key(history)));
-        let pages = bucket.pages(history, Index(0)).await?.into_iter();
+        let mut keys = self.unreferenced(history, base).await?;
+        let pages = self.bucket.pages(history, Index(0)).await?.into_iter();
         keys.extend(pages.filter(|it| it.last < base).map(|it| it.key(history)));
-        let objects = keys.len() + expired.len();
+        self.delete_all(history, keys).await
+    }
+
+    async fn delete_all(&self, history: History, keys: Vec<String>) -> Result<(), Error> {
+        let (bucket, objects) = (&self.bucket, keys.len());
         let delete = |key: String| async move { bucket.delete(&key).await };
         let deletions = futures::stream::iter(keys).map(delete).buffered(CONCURRENT_DELETIONS);
         deletions.try_collect::<()>().await?;
         if objects > 0 {
-            info!(objects, epoch = %history.epoch, "deleted expired objects from the backup");
+            info!(objects, epoch = %history.epoch, "deleted expired or abandoned objects from the backup");
         }
         Ok(())
     }

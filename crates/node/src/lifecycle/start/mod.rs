@@ -376,7 +376,7 @@ fn start_handle(
         backup: (config.backup.as_ref()).map(|options| {
             Arc::new(BackupProgress::new(
                 options.destination.clone(),
-                environment.clock.now(),
+                environment.clock.clone(),
             ))
         }),
     })

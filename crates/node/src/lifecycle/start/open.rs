@@ -363,6 +363,7 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
         streams::Error::Format(_)
         | streams::Error::Trimmed { .. }
         | streams::Error::Offloaded(_)
+        | streams::Error::Lost { .. }
         | streams::Error::Name(_)
         | streams::Error::Order { .. }
         | streams::Error::Disk { .. } => other(error),

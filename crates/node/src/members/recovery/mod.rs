@@ -96,8 +96,8 @@ pub struct Recovery {
 }
 
 /// The opened and locked data directory of a stopped node.
-struct DataDirectory {
-    log: Log,
+pub(crate) struct DataDirectory {
+    pub log: Log,
     machine: Machine,
     /// The membership as of the applied index.
     members: Option<Members>,
@@ -109,7 +109,7 @@ struct DataDirectory {
 pub(crate) type OpenBackend<'b> = &'b (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync);
 
 impl DataDirectory {
-    async fn open(
+    pub async fn open(
         environment: &Environment,
         backend: OpenBackend<'_>,
         data: &Path,
@@ -159,7 +159,7 @@ impl DataDirectory {
         })
     }
 
-    fn catalog(&self) -> &Catalog {
+    pub fn catalog(&self) -> &Catalog {
         self.machine.catalog()
     }
 
@@ -237,7 +237,7 @@ fn collect_boxed<'a>(
     })
 }
 
-fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
+pub(crate) fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
     let (members, catalog) = directory.members()?;
     let applied = directory.machine.applied();
     let (committed, _) = directory.log.read_committed().unwrap_or_default();
@@ -281,6 +281,7 @@ fn recover_boxed<'a>(
 ) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
     Box::pin(async move {
         let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
+
         let recovered = if directory.identity.cluster == planned.cluster {
             force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
         } else {

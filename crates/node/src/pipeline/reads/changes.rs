@@ -67,7 +67,12 @@ impl Reader {
             return Ok(Offset(0));
         };
         let entry = |offset: u64| -> Result<Option<Index>, ReadError> {
-            let page = self.map_stream_result(stream, self.streams.read(stream, Offset(offset), 1))?;
+            // Lost events count as the next intact one, so the search ends in them only if they may have the entry.
+            let mut page = self.streams.read(stream, Offset(offset), 1);
+            while let Err(store::streams::Error::Lost { next }) = page {
+                page = self.streams.read(stream, next, 1);
+            }
+            let page = self.map_stream_result(stream, page)?;
             let event = page.and_then(|page| page.events.into_iter().next());
             event.map(|event| Ok(read(&event.value)?.index)).transpose()
         };

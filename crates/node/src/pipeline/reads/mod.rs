@@ -509,6 +509,10 @@ impl Reader {
                 Err(ReadError::UnknownStream(stream.to_owned()))
             }
             Ok(page) => Ok(page),
+            Err(store::streams::Error::Lost { next }) => Err(ReadError::EventsLost {
+                stream: stream.to_owned(),
+                next,
+            }),
             Err(store::streams::Error::Trimmed { stream, start }) => Err(ReadError::EventsTrimmed { stream, start }),
             Err(error) => {
                 if let store::streams::Error::Damaged { .. } = error {

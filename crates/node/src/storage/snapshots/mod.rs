@@ -74,6 +74,7 @@ impl From<streams::Error> for StorageProblem {
             streams::Error::Disk { .. }
             | streams::Error::Trimmed { .. }
             | streams::Error::Offloaded(_)
+            | streams::Error::Lost { .. }
             | streams::Error::Format(format::Error::Disk { .. } | format::Error::Newer { .. }) => {
                 StorageProblem::Failed(error.to_string())
             }

@@ -210,6 +210,11 @@ pub struct Panel {
 }
 
 impl Panel {
+    /// Hides the panel while `print` writes to standard error.
+    pub fn suspend(&self, print: impl FnOnce()) {
+        self.bar.suspend(print);
+    }
+
     /// Creates an empty panel. Nothing is shown if `quiet` is set.
     #[must_use]
     pub fn new(quiet: bool) -> Panel {

@@ -1,15 +1,18 @@
 //! `seachange backup`, `restore` and `resume`.
 
+mod jobs;
 mod list;
 pub mod restore;
 pub mod resume;
 pub(crate) mod source;
 mod take;
+mod tiering;
 mod verify;
 
 use std::path::PathBuf;
 
 use environment::Environment;
+use machine::BackupJob;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
@@ -37,13 +40,24 @@ pub struct Arguments {
     pub cluster: ClusterFlags,
 }
 
-/// The subcommands of `backup`. None of them needs a running cluster.
+/// The subcommands of `backup`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// List the clusters in a backup, and the entries and times that can be restored
     List(list::Arguments),
     /// Read a whole backup, and check its checksums and digests
     Verify(verify::Arguments),
+    /// Upload a snapshot that shares no object with an earlier one, and wait for it
+    #[command(after_help = "Example:\n  seachange backup snapshot")]
+    Snapshot(jobs::Arguments),
+    /// Have the leader reread the whole backup and all offloaded objects now, and repair what it can
+    #[command(
+        after_help = "Example:\n  seachange backup scrub\n\nThe exit code is 1 if an object could not be repaired."
+    )]
+    Scrub(jobs::Arguments),
+    /// Accept that the backup has vanished, or let retention delete the entries that a recovery has left behind
+    #[command(after_help = "Example:\n  seachange backup accept-loss\n\nseachange status lists the losses.")]
+    AcceptLoss(jobs::Arguments),
     /// Create a key that encrypts continuous backups, in the post-quantum format of age 1.3
     #[command(after_help = "Example:\n  seachange backup key --out ./backup.key")]
     Key {
@@ -62,6 +76,9 @@ impl Arguments {
         match (self.command, self.to) {
             (Some(Command::List(arguments)), _) => arguments.run(&environment).await,
             (Some(Command::Verify(arguments)), _) => arguments.run(&environment).await,
+            (Some(Command::Snapshot(arguments)), _) => arguments.run(BackupJob::Snapshot, &environment).await,
+            (Some(Command::Scrub(arguments)), _) => arguments.run(BackupJob::Scrub, &environment).await,
+            (Some(Command::AcceptLoss(arguments)), _) => arguments.run(BackupJob::AcceptLoss, &environment).await,
             (Some(Command::Key { out: None }), _) => output::bytes(objects::generate_key().as_bytes()),
             (Some(Command::Key { out: Some(path) }), _) => {
                 secret_file::check(Some(&path))?;

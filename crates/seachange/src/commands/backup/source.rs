@@ -1,11 +1,12 @@
 //! Opens the backup that `--from` names, and selects a cluster in it.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use environment::Environment;
 use machine::ClusterId;
 use node::backup::{Bucket, Error, Inventory};
-use objects::{Access, Location};
+use objects::{Access, Location, Retry};
 use store::snapshot::SNAPSHOT_FILE;
 
 use crate::cli::exit::CliError;
@@ -21,6 +22,16 @@ pub struct BucketFlags {
     /// Epoch to read; required if a recovered cluster has the target in several
     #[arg(long, value_name = "EPOCH")]
     pub epoch: Option<String>,
+    #[command(flatten)]
+    pub access: AccessFlags,
+    /// Seconds for which to retry each request during an outage; rejected credentials fail at once
+    #[arg(long, value_name = "SECONDS", default_value_t = Retry::PERIOD_MAX.as_secs(), value_parser = clap::value_parser!(u64).range(..=Retry::PERIOD_MAX.as_secs()))]
+    pub retry_seconds: u64,
+}
+
+/// Flags with the secrets of a continuous backup.
+#[derive(Debug, Clone, clap::Args)]
+pub struct AccessFlags {
     /// File with the credentials, as KEY=VALUE lines [default: the provider's environment variables]
     #[arg(long, env = "SEACHANGE_BACKUP_CREDENTIALS_FILE", value_name = "FILE", value_parser = home::path())]
     pub backup_credentials_file: Option<PathBuf>,
@@ -52,7 +63,7 @@ pub fn explain(error: Error) -> CliError {
     let code = match &error {
         Error::Target(_) => "not_in_backup",
         Error::Replay(_) => "replay_stopped",
-        Error::Object { .. } | Error::Conflict(_) | Error::Storage(_) => "unreadable",
+        Error::Object { .. } | Error::Conflict(_) | Error::Storage(_) | Error::Incomplete(_) => "unreadable",
     };
     let remedy = match &error {
         Error::Target(_) => "`seachange backup list` shows the times of the restorable entries.",
@@ -61,12 +72,21 @@ pub fn explain(error: Error) -> CliError {
     CliError::failed(format!("cannot read the backup: {error}"), remedy).with_code(code)
 }
 
-impl BucketFlags {
-    /// Opens a continuous backup, and returns the epochs of each selected cluster. No list of epochs is empty.
+/// Returns a policy that retries every operation for `period`, and prints the reason.
+pub fn retry_for(period: Duration) -> Retry {
+    Retry {
+        requests: period,
+        transfers: period,
+        on_outage: |error| output::progress(format!("warning: {error}; retrying")),
+    }
+}
+
+impl AccessFlags {
+    /// Opens a URL or a directory, without sending a request.
     ///
     /// # Errors
-    /// The backup cannot be listed, or contains no selected cluster.
-    pub async fn open(&self, from: &Path, environment: &Environment) -> anyhow::Result<(Bucket, Vec<Vec<Inventory>>)> {
+    /// The URL, the credentials or the key file is invalid.
+    pub fn open(&self, from: &Path, retry: Retry, environment: &Environment) -> Result<(Location, Bucket), CliError> {
         let invalid = |error: objects::Error| CliError::usage(format!("cannot open the backup: {error}"), "");
         let location = match from.to_str().filter(|text| Location::is_url(text)) {
             Some(url) => url.parse(),
@@ -78,7 +98,22 @@ impl BucketFlags {
             instance_credentials: self.backup_instance_credentials,
             key_file: self.backup_key_file.clone(),
         };
-        let bucket = Bucket::new(environment, objects::open(&location, &access).map_err(invalid)?);
+        let store = objects::open_with(&location, &access, retry).map_err(invalid)?;
+        Ok((location, Bucket::new(environment, store)))
+    }
+}
+
+impl BucketFlags {
+    pub fn retry(&self) -> Retry {
+        retry_for(Duration::from_secs(self.retry_seconds))
+    }
+
+    /// Opens a continuous backup, and returns the epochs of each selected cluster. No list of epochs is empty.
+    ///
+    /// # Errors
+    /// The backup cannot be listed, or contains no selected cluster.
+    pub async fn open(&self, from: &Path, environment: &Environment) -> anyhow::Result<(Bucket, Vec<Vec<Inventory>>)> {
+        let (location, bucket) = self.access.open(from, self.retry(), environment)?;
         let ids = bucket.clusters().await.map_err(explain)?;
         let is_selected = |id: &&ClusterId| {
             self.cluster_id

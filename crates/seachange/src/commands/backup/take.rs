@@ -159,7 +159,7 @@ pub(super) fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
         let object = disk
             .open(&local_path(to, &key)?)
             .and_then(|file| file.read_vec_at(bytes, 0));
-        if !object.is_ok_and(|object| block.matches(&object)) {
+        if !object.is_ok_and(|object| block.matches(&object) || object.starts_with(&block.tombstone())) {
             let what = format!("the copy of the offloaded object {key} is missing or damaged");
             return Err(CliError::failed(what, "Run the backup again.").into());
         }

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::source::{self, BucketFlags};
 use super::take;
+use super::tiering::TieringAccess;
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::{home, output};
@@ -30,10 +31,20 @@ pub struct Arguments {
     pub json: bool,
     #[command(flatten)]
     pub bucket: BucketFlags,
+    /// Bucket of tiered storage, whose objects are verified too
+    #[arg(
+        long,
+        env = "SEACHANGE_TIERING_URL",
+        value_name = "URL",
+        help_heading = "Tiered storage"
+    )]
+    pub tiering_url: Option<String>,
+    #[command(flatten, next_help_heading = "Tiered storage")]
+    pub tiering: TieringAccess,
 }
 
 impl Arguments {
-    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+    pub(super) async fn run(mut self, environment: &Environment) -> anyhow::Result<()> {
         if source::is_directory_backup(&self.from) {
             let rows = take::check(&*environment.disk, &self.from)?;
             let text = format!("the backup is intact, and has {} rows", output::grouped(rows));
@@ -47,13 +58,18 @@ impl Arguments {
                 .with_code("not_in_backup")
                 .into());
         }
+        if clusters.len() > 1 && self.tiering_url.take().is_some() {
+            output::progress(
+                "warning: each cluster may have its own bucket, so --tiering-url is only used with --cluster",
+            );
+        }
         let mut problems = 0;
         for inventory in selected {
             problems += unless_interrupted(self.verify_epoch(&bucket, inventory)).await?;
         }
         if problems > 0 {
             let what = format!("the backup failed verification, with {problems} problem(s)");
-            let remedy = "A restore that needs none of these objects still works.";
+            let remedy = "`seachange backup scrub` repairs objects, and `seachange restore --dry-run` shows what a restore would lose.";
             return Err(CliError::failed(what, remedy).with_code("backup_damaged").into());
         }
         Ok(())
@@ -62,7 +78,9 @@ impl Arguments {
     /// Prints the result for one epoch, and returns the number of problems.
     async fn verify_epoch(&self, bucket: &Bucket, inventory: &Inventory) -> anyhow::Result<usize> {
         let scratch = tempfile::tempdir()?;
-        let mut verified = verify(bucket, inventory, scratch.path())
+        let open = |url: &String| self.tiering.open(url.parse(), None, self.bucket.retry());
+        let tier = self.tiering_url.as_ref().map(open).transpose()?;
+        let mut verified = verify(bucket, tier.as_ref(), inventory, scratch.path())
             .await
             .map_err(source::explain)?;
         // Several snapshots can share a damaged object.
@@ -72,18 +90,28 @@ impl Arguments {
         let (cluster, epoch) = (inventory.history.cluster.name(), inventory.history.epoch.to_string());
         let mut lines = vec![format!(
             "cluster {cluster}, epoch {epoch}: {} snapshots, {} stream segments and {} entries are intact. {}.",
-            verified.snapshots,
+            verified.intact.snapshots.len(),
             verified.segments,
             output::grouped(verified.entries),
-            describe_spans(std::slice::from_ref(inventory))
+            describe_spans(std::slice::from_ref(&verified.intact))
         )];
+        lines.extend(
+            (verified.offloaded > 0).then(|| format!("  {} offloaded objects are intact.", verified.offloaded)),
+        );
+        if let unchecked @ 1.. = verified.unchecked {
+            output::progress(format!(
+                "warning: a restore also needs {unchecked} offloaded objects; pass --tiering-url to verify them"
+            ));
+        }
         lines.extend(verified.problems.iter().map(|problem| format!("  problem: {problem}")));
         let value = json!({
             "cluster": cluster,
             "epoch": epoch,
-            "snapshots": verified.snapshots,
+            "snapshots": verified.intact.snapshots.len(),
             "segments": verified.segments,
             "entries": verified.entries,
+            "offloaded": verified.offloaded,
+            "offloaded_unchecked": verified.unchecked,
             "problems": verified.problems,
         });
         output::json_or_line(self.json, &value, output::joined(&lines))?;

@@ -24,6 +24,10 @@ settings! {
         backup_retain_hours: Hours.default_value("168").range(1..=876_000) => retain_hours: u64 = value;
         /// Maximum hours between two snapshots in the backup
         backup_snapshot_hours: Hours.default_value("24").range(1..=8760) => snapshot_hours: u64 = value;
+        /// Bytes of the backup to reread and verify per day; with 0, it is only listed
+        backup_scrub_bytes: Size.default_value("16GiB").range(0..=1 << 50) => scrub_bytes: u64 = value;
+        /// Copy the objects of tiered storage to the backup's destination
+        backup_copy_offloaded: Switch.default_value("false") => copies_offloaded: bool = value;
         /// Found a new cluster even if the destination holds another cluster's backup
         backup_allow_other_clusters: Switch.default_value("false") => allows_other_clusters: bool = value;
     }

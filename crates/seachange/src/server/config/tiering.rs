@@ -22,6 +22,8 @@ settings! {
         tiering_key_file: File.if_unset("no encryption") => key_file: Option<PathBuf> = optional;
         /// Size of the in-memory cache for reads of offloaded segments; by default, at most an eighth of --memory-bytes
         tiering_cache_bytes: Size.default_value("256MiB").range(8 << 20..=1 << 40) => cache_bytes: u64 = value;
+        /// Bytes of offloaded objects to reread and verify per day; with 0, they are only listed
+        tiering_scrub_bytes: Size.default_value("16GiB").range(0..=1 << 50) => scrub_bytes: u64 = value;
         /// Minimum hours for which the objects of trimmed segments stay in the bucket
         tiering_delete_after_hours: Hours.default_value("24").range(1..=876_000) => delete_after_hours: u64 = value;
     }

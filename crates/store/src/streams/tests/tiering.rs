@@ -189,3 +189,46 @@ async fn cache_evicts_least_recently_used_block() {
     );
     assert_eq!(cache.bytes(), 20);
 }
+
+#[test]
+fn only_pinned_segments_outlast_eviction() {
+    let Tiered {
+        disk,
+        mut streams,
+        offloaded,
+        ..
+    } = Tiered::new();
+    let (segments, disk) = (&offloaded[STREAM], disk.environment().disk);
+    let paths = Vec::from_iter(
+        segments
+            .iter()
+            .map(|it| crate::streams::segment_path(Path::new(DIRECTORY), STREAM, it.base)),
+    );
+    let existing = || Vec::from_iter(paths.iter().map(|path| disk.exists(path).unwrap()));
+    let pinned = streams.reader().pin([paths[1].clone()].into());
+    streams.evict(STREAM, Offset(END));
+    let trimmed = streams.trimmed();
+    streams.remove_trimmed(&trimmed).run().unwrap();
+    assert_eq!(existing(), [false, true, false]);
+    assert_eq!(streams.reader().pinned_bytes()[STREAM], segments[1].bytes);
+    drop(pinned);
+    streams.remove_postponed().run().unwrap();
+    assert_eq!(existing(), [false; 3]);
+}
+
+#[test]
+fn placeholder_reports_its_range() {
+    let Tiered { disk, offloaded, .. } = Tiered::new();
+    let (lost, files) = (&offloaded[STREAM][1], disk.environment().disk);
+    let path = crate::streams::segment_path(Path::new(DIRECTORY), STREAM, lost.base);
+    files.remove_file(&path).unwrap();
+    crate::streams::lost::write_placeholder(&*files, &path, lost.base..lost.end, 3 << 20, lost.last).unwrap();
+    let streams = open_with(&disk, END, &Arc::default()).unwrap();
+    streams.listing().check(&*files).unwrap();
+    for offset in [lost.base.0 - 1, lost.base.0, lost.end.0 - 1, lost.end.0].map(Offset) {
+        match streams.reader().read(STREAM, offset, 100) {
+            Err(Error::Lost { next }) => assert!(next == lost.end && (lost.base..lost.end).contains(&offset)),
+            read => assert_eq!(read.unwrap().unwrap().events[0].offset, offset),
+        }
+    }
+}

@@ -1,7 +1,7 @@
 //! Splits a closed segment into blocks. A block has the format of a segment file: a header, followed by whole batches.
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use environment::Disk;
@@ -28,6 +28,18 @@ pub struct ClosedSegment {
 }
 
 impl ClosedSegment {
+    /// Returns the file that an offloaded segment has in the streams directory `directory`, which may not exist.
+    #[must_use]
+    pub fn of_upload(disk: Arc<dyn Disk>, directory: &Path, upload: &Segment) -> ClosedSegment {
+        ClosedSegment {
+            disk,
+            path: extents::segment_path(directory, &upload.stream, upload.base),
+            stream: upload.stream.clone(),
+            offsets: upload.base..upload.end,
+            bytes: upload.bytes,
+        }
+    }
+
     /// Verifies every batch, and describes an upload in blocks of about `block_bytes`.
     ///
     /// # Errors

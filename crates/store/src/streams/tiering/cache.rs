@@ -1,10 +1,11 @@
 //! The cache of downloaded blocks.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use machine::tiering::{Block, Segment};
-use machine::{ClusterId, Digest, Index};
+use machine::{ClusterId, Digest, Index, Offset};
 use parking_lot::Mutex;
 
 /// One block of an uploaded segment.
@@ -37,6 +38,27 @@ impl BlockRef {
     #[must_use]
     pub fn block(&self) -> &Block {
         &self.segment.blocks[self.number]
+    }
+
+    #[must_use]
+    pub fn segment(&self) -> &Segment {
+        &self.segment
+    }
+
+    #[must_use]
+    pub fn offsets(&self) -> Range<Offset> {
+        self.block().base
+            ..self
+                .segment
+                .blocks
+                .get(self.number + 1)
+                .map_or(self.segment.end, |next| next.base)
+    }
+
+    /// Returns the object that replaces the block once an operator has accepted its loss. Padding may follow it.
+    #[must_use]
+    pub fn tombstone(&self) -> Vec<u8> {
+        [&b"SEALOST\n"[..], &self.block().sha256.0].concat()
     }
 
     /// Returns the blocks of the segment that precede this one.

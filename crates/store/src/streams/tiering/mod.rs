@@ -85,6 +85,18 @@ impl StreamReader {
         &self.shared.blocks
     }
 
+    /// Returns the block that a read at `offset` needs, if the event has no local copy.
+    #[must_use]
+    pub fn remote_block(&self, stream: &str, offset: Offset) -> Option<BlockRef> {
+        self.shared
+            .streams
+            .read()
+            .get(stream)?
+            .extent
+            .read()
+            .remote_block(offset)
+    }
+
     /// Returns the segments of a stream that stay on the local disk, in offset order. Those that are trimmed or evicted
     /// are omitted, although their files remain until the next checkpoint.
     #[must_use]

@@ -188,6 +188,14 @@ pub enum HealthCode {
     HistoryConflict = 57,
     /// An essential task of a member has not completed a round recently.
     EvidenceMissing = 58,
+    /// The backup's newest snapshot is too old or damaged, and has not been replaced.
+    BackupSnapshotOverdue = 59,
+    /// The backup has objects that cannot be read or repaired. Its restorable range does not depend on them.
+    BackupDamaged = 60,
+    /// The backup has vanished, or has entries that a recovery has left behind.
+    BackupLoss = 61,
+    /// Offloaded objects cannot be read or repaired.
+    TieringDamaged = 62,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

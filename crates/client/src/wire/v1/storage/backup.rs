@@ -19,6 +19,42 @@ pub struct BackupStatus {
     pub gap_age_ms: Option<u64>,
     /// The last error, if an upload or a deletion is failing.
     pub error: Option<String>,
+    /// The time for which that task has been failing.
+    pub failing_ms: Option<u64>,
+    /// The entry from which every entry up to `index` can be restored. Null unless the node uploads, and has listed the backup.
+    pub oldest_index: Option<u64>,
+    /// The log time of that entry, in milliseconds since the Unix epoch.
+    pub oldest_time_ms: Option<u64>,
+    /// The age of the newest snapshot. An idle cluster takes no new one.
+    pub snapshot_age_ms: Option<u64>,
+    /// Whether a snapshot should have been completed by now.
+    #[serde(default)]
+    pub snapshot_overdue: bool,
+    /// The time since the start of the last scrub that read every object.
+    pub verified_age_ms: Option<u64>,
+    /// The number of objects that are missing, damaged or undecryptable, and could not be repaired.
+    #[serde(default)]
+    pub damaged_objects: u64,
+    /// A description of each loss that awaits `POST /v1/backup/accept-loss`.
+    #[serde(default)]
+    pub losses: Vec<String>,
+}
+
+/// The requested jobs that the leader has not finished.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct BackupJobs {
+    /// An opaque id of the leader's process and term. If it changes, request the job again.
+    pub runner: String,
+    /// Whether a full snapshot is pending.
+    pub snapshot: bool,
+    /// Whether a full scrub is pending.
+    pub scrub: bool,
+    /// Whether the acceptance of a loss has yet to be recorded.
+    pub accept_loss: bool,
+    /// The last error of a failing task. The leader keeps retrying.
+    pub error: Option<String>,
 }
 
 /// The response to `POST /v1/resume`.

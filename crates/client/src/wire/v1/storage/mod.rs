@@ -5,7 +5,7 @@ mod copy;
 mod entry;
 mod snapshot;
 
-pub use backup::{BackupStatus, Resumed};
+pub use backup::{BackupJobs, BackupStatus, Resumed};
 pub use copy::{CopiedSnapshot, CopyRecord, EntriesParameters};
 pub use entry::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 pub use snapshot::{ChunkParameters, SnapshotFile, SnapshotRecord, VerifyRecord};

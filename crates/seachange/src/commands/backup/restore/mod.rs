@@ -1,24 +1,26 @@
 //! `seachange restore`: creates a new cluster from a backup or from a stopped node's data directory.
 
+mod dry_run;
 mod point_in_time;
+mod progress;
 mod security;
 mod staging;
 mod survivor;
-mod tiering;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use environment::Environment;
-use machine::Catalog;
+use machine::{Catalog, LEVEL_MAX};
 use node::backup::restore::Target;
-use node::{RestoreOptions, Restored};
+use node::{RestoreError, RestoreOptions, Restored};
 use serde_json::{Value, json};
 
 use self::point_in_time::TargetFlags;
+use self::progress::Reporter;
 use self::staging::Staging;
-use self::tiering::TieringFlags;
 use super::source::{self, BucketFlags};
+use super::tiering::TieringFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use crate::commands::members::recover::{backend, warnings};
@@ -30,7 +32,9 @@ Examples:
   seachange restore --from ./backup --data ./restored
   seachange restore --from s3://backups/ledger --to-time 2026-11-25T14:03:00Z --data ./restored
 
-Then start the first node with: seachange serve --data ./restored
+If a restore fails or is interrupted, run it again: it keeps the work that it has finished.
+
+Start the first node with: seachange serve --data ./restored
 A cluster that is restored from a continuous backup starts paused, until you run seachange resume.
 
 The restored cluster has a new id, so nodes of the old cluster cannot mix with it. Add more nodes in the usual way:
@@ -48,6 +52,12 @@ pub struct Arguments {
     /// Data directory for the first node of the new cluster; must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
+    /// Restore into a temporary directory (TMPDIR) and check the free space, without writing to --data or to a bucket
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Continue without the events whose objects are missing or damaged; their readers get an error
+    #[arg(long)]
+    pub accept_lost_events: bool,
     /// If the source is a data directory with a damaged log, restore its readable entries
     #[arg(long)]
     pub accept_damaged_log: bool,
@@ -71,23 +81,88 @@ pub struct Arguments {
     pub tiering: TieringFlags,
 }
 
+/// The result of a restore.
+struct Done {
+    restored: Restored,
+    /// The old cluster's catalog.
+    old: Catalog,
+    /// The warnings that have not been printed yet.
+    warnings: Vec<String>,
+    /// The fields that extend the JSON output.
+    details: Value,
+    /// The lines that extend the text output.
+    note: String,
+}
+
+impl Done {
+    fn extend(&mut self, fields: Value) {
+        for (name, value) in fields.as_object().into_iter().flatten() {
+            self.details[name] = value.clone();
+        }
+    }
+
+    fn summary(&self) -> String {
+        let Restored {
+            rows,
+            index,
+            from,
+            digest,
+            ..
+        } = &self.restored;
+        format!(
+            "{} rows as of entry {} of cluster {}, digest {digest}",
+            output::grouped(*rows),
+            output::grouped(index.0),
+            from.name()
+        )
+    }
+}
+
 impl Arguments {
     /// Restores the cluster, verifying every row and segment.
     ///
     /// # Errors
     /// The backup is damaged, the directory is not empty, or the disk failed.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let transfer = self.tiering.open(&self.from)?;
+        if self.dry_run {
+            return dry_run::run(&self, &environment).await;
+        }
+        let mut done = self.restore_into(&self.data, &environment).await?;
+        store::durable::sync_ancestors(&*environment.disk, &self.data)
+            .with_context(|| format!("cannot sync the path to {}", self.data.display()))?;
+        let (cluster, data) = (done.restored.cluster.name(), self.data.display());
+        let text = format!(
+            "restored {}\nthe new cluster is {cluster}: seachange serve --data {data}{}",
+            done.summary(),
+            done.note
+        );
+        done.extend(json!({"cluster": cluster}));
+        self.print(done, text)
+    }
+
+    async fn restore_into(&self, data: &Path, environment: &Environment) -> anyhow::Result<Done> {
+        let transfer = self.tiering.open(&self.from, self.bucket.retry(), self.dry_run)?;
+        let reporter = Reporter::new(environment, self.json);
         let options = RestoreOptions {
             tiering: transfer.as_ref(),
+            on_event: &|event| reporter.report(event),
             ..self.options()
         };
-        let failed = |error| CliError::failed(format!("cannot restore: {error}"), "");
-        let stage = || Staging::create(&*environment.disk, &self.from, &self.data);
-        Staging::require_empty(&self.data)?;
+        Staging::require_empty(data)?;
         if source::is_continuous(&self.from) {
-            return point_in_time::run(&self, options, &environment).await;
+            point_in_time::run(self, data, options, environment).await
+        } else {
+            self.restore_directory(data, options, environment).await
         }
+    }
+
+    async fn restore_directory(
+        &self,
+        data: &Path,
+        options: RestoreOptions<'_>,
+        environment: &Environment,
+    ) -> anyhow::Result<Done> {
+        let stage = || Staging::create(&*environment.disk, &self.from, data).inspect(Staging::discard_data);
         if self.target.target() != Target::Latest || self.bucket.cluster_id.is_some() || self.bucket.epoch.is_some() {
             let what = format!(
                 "{} is not a continuous backup, so it has only one state",
@@ -98,31 +173,44 @@ impl Arguments {
         // A node's settings are known only after a temporary copy of it has applied its log.
         let (staging, from) = if survivor::is_data_directory(&self.from) {
             let staging = stage()?;
-            let backup = survivor::backup(&environment, &self.from, staging.path(), self.accept_damaged_log).await?;
+            let backup = survivor::backup(environment, &self.from, staging.path(), self.accept_damaged_log).await?;
             (Some(staging), backup)
         } else {
             (None, self.from.clone())
         };
-        let old = node::backup_catalog(&environment, &from).map_err(failed)?;
+        let old = node::backup_catalog(environment, &from).map_err(explain)?;
         let security_warnings = security::warnings(&old, options);
         for warning in &security_warnings {
             output::progress(format!("warning: {warning}"));
         }
         let staging = staging.map_or_else(stage, Ok)?;
         if self.from.join(node::backup::PAUSE_FILE).exists() {
-            let paused = node::backup::begin_pause(&*environment.disk, &self.data);
+            let paused = node::backup::begin_pause(&*environment.disk, data);
             paused.context("cannot pause the restored cluster")?;
             output::progress("The source is paused, so the new cluster also waits for `seachange resume`.");
         }
-        let restored = node::restore(&environment, backend, &from, &self.data, options).await;
-        let restored = restored.map_err(failed).inspect_err(|_| staging.discard_data())?;
-        drop(staging);
-        self.finish(
-            &environment,
-            &restored,
-            &old,
-            (security_warnings, json!({}), String::new()),
-        )
+        let restored = node::restore(environment, backend, &from, data, options).await;
+        // Only the copies of offloaded segments are worth keeping.
+        let restored = restored.map_err(|error| self.failed(staging, options.tiering.is_some(), error))?;
+        Ok(Done {
+            restored,
+            old,
+            warnings: Vec::new(),
+            details: json!({"security_warnings": security_warnings}),
+            note: String::new(),
+        })
+    }
+
+    fn failed(&self, staging: Staging, is_resumable: bool, error: RestoreError) -> CliError {
+        let mut error = explain(error);
+        if staging.fail(is_resumable && !self.dry_run) {
+            let kept = format!(
+                "The finished work is kept in {}: run the command again to continue.",
+                self.data.display()
+            );
+            error.remedy = format!("{} {kept}", error.remedy).trim_start().to_owned();
+        }
+        error
     }
 
     fn options(&self) -> RestoreOptions<'static> {
@@ -131,19 +219,36 @@ impl Arguments {
             keep_tokens: self.keep_tokens,
             reset_tls: self.reset_tls,
             tiering: None,
+            accepts_lost_events: self.accept_lost_events,
+            on_event: &drop,
         }
     }
 
-    /// Makes the new directory durable, and prints the result. `details` and `note` extend its JSON and text forms.
-    fn finish(
-        &self,
-        environment: &Environment,
-        restored: &Restored,
-        old: &Catalog,
-        (security_warnings, details, note): (Vec<String>, Value, String),
-    ) -> anyhow::Result<()> {
-        store::durable::sync_ancestors(&*environment.disk, &self.data)
-            .with_context(|| format!("cannot sync the path to {}", self.data.display()))?;
+    fn print(&self, mut done: Done, text: String) -> anyhow::Result<()> {
+        let Done {
+            restored,
+            old,
+            warnings,
+            ..
+        } = &done;
+        warnings
+            .iter()
+            .for_each(|warning| output::progress(format!("warning: {warning}")));
+        restored
+            .lost
+            .iter()
+            .for_each(|range| output::progress(format!("warning: {range} are lost")));
+        if !restored.lost.is_empty() && restored.level < LEVEL_MAX {
+            output::progress(
+                "warning: earlier releases take lost events for damage, so trim those ranges before a rollback",
+            );
+        }
+        if restored.is_level_held {
+            output::progress(format!(
+                "As in the old cluster, level {} is held until you run `seachange level release`.",
+                restored.level
+            ));
+        }
         output::progress(warnings::lost_entries(restored.index.0));
         if let Some(warning) = warnings::reused_ids(restored.level) {
             output::progress(warning);
@@ -151,29 +256,34 @@ impl Arguments {
         if let Some(notice) = security::inherited_tls(old, self.options()) {
             output::progress(notice);
         }
-        let [cluster, from] = [restored.cluster, restored.from].map(|id| format!("{:016x}", id.0));
-        if self.json {
-            let mut result = json!({
-                "cluster": cluster,
-                "from": from,
-                "index": restored.index.0,
-                "digest": restored.digest.to_string(),
-                "rows": restored.rows,
-                "data": self.data,
-                "security_warnings": security_warnings,
-            });
-            for (name, value) in details.as_object().into_iter().flatten() {
-                result[name] = value.clone();
-            }
-            return output::json(&result);
+        let lost = restored
+            .lost
+            .iter()
+            .map(|it| json!({"stream": it.stream, "first": it.first.0, "last": it.end.0 - 1}));
+        let fields = json!({
+            "from": restored.from.name(),
+            "index": restored.index.0,
+            "digest": restored.digest.to_string(),
+            "rows": restored.rows,
+            "data": self.data.to_string_lossy(),
+            "level_held": restored.is_level_held,
+            "lost_events": Vec::from_iter(lost),
+        });
+        done.extend(fields);
+        output::json_or_line(self.json, &done.details, text)
+    }
+}
+
+fn explain(error: RestoreError) -> CliError {
+    let what = format!("cannot restore: {error}");
+    match error {
+        RestoreError::Backup(error) => source::explain(error),
+        RestoreError::LostEvents(ranges) => {
+            let ranges = Vec::from_iter(ranges.iter().map(ToString::to_string)).join(", ");
+            let remedy = "If they were offloaded to another bucket, give it with --source-tiering-url. To restore everything \
+                          else, pass --accept-lost-events.";
+            CliError::failed(format!("{what}: {ranges}"), remedy).with_code("events_lost")
         }
-        output::line(format!(
-            "restored {} rows as of entry {} of cluster {from}, digest {}\nthe new cluster is {cluster}: seachange serve \
-             --data {}{note}",
-            output::grouped(restored.rows),
-            output::grouped(restored.index.0),
-            restored.digest,
-            self.data.display()
-        ))
+        RestoreError::Storage(_) | RestoreError::Rejected(_) => CliError::failed(what, ""),
     }
 }

@@ -1,18 +1,19 @@
 //! Restores a cluster from a continuous backup.
 
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use environment::Environment;
 use host::Registry;
 use machine::{ChangeId, Index, TimeMs};
-use node::RestoreOptions;
+use node::backup::Error;
 use node::backup::restore::{Outcome, Plan, Request, Target, restore};
-use node::backup::{Bucket, Inventory};
+use node::{RestoreError, RestoreOptions};
 use serde_json::json;
 
 use super::staging::Staging;
-use super::{Arguments, security};
-use crate::cli::output::{self, Progress};
+use super::{Arguments, Done, security};
+use crate::cli::output;
 use crate::commands::backup::source::explain;
 use crate::commands::members::recover::backend;
 
@@ -74,17 +75,48 @@ fn time_ms(text: &str) -> Result<u64, &'static str> {
 
 pub(super) async fn run(
     arguments: &Arguments,
+    data: &Path,
     options: RestoreOptions<'_>,
     environment: &Environment,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Done> {
     let flags = &arguments.bucket;
     let (bucket, epochs) = flags.open_one(&arguments.from, environment).await?;
     let target = arguments.target.target();
-    let plan = Plan::find(&bucket, &epochs, flags.epoch.as_deref(), target)
-        .await
-        .map_err(explain)?;
-    let (plan, outcome) = restore_from_intact_base(arguments, options, environment, (&bucket, &epochs), plan).await?;
+    let found = Plan::find(&bucket, &epochs, flags.epoch.as_deref(), target).await;
+    let epochs = bucket.with_unfinished(epochs).await.map_err(explain)?;
+    let plan = match found {
+        Err(error @ Error::Target(_)) => Plan::find(&bucket, &epochs, flags.epoch.as_deref(), target)
+            .await
+            .or(Err(error)),
+        found => found,
+    };
+    let plan = plan.map_err(explain)?;
+    let (cluster, epoch, last, base) = (
+        plan.history.cluster.name(),
+        plan.history.epoch,
+        plan.last,
+        plan.snapshot.index,
+    );
+    output::progress(format!(
+        "restoring entry {last} of cluster {cluster}, epoch {epoch}, from the snapshot at entry {base}"
+    ));
+    let staging = Staging::create(&*environment.disk, &arguments.from, data)?;
+    let request = Request {
+        plan: &plan,
+        epochs: &epochs,
+        data,
+        options,
+        registry: &Registry::new(Vec::new()),
+        ignores_digests: arguments.ignore_digests,
+    };
+    let outcome = restore(&bucket, backend, request).await.map_err(|error| {
+        let is_wrong_state = matches!(error, RestoreError::Backup(Error::Conflict(_)));
+        arguments.failed(staging, !is_wrong_state, error)
+    })?;
+    Ok(describe(outcome, &plan, target, options))
+}
 
+fn describe(outcome: Outcome, plan: &Plan, target: Target, options: RestoreOptions<'_>) -> Done {
     let mut warnings = security::warnings(&outcome.catalog, options);
     let undone = outcome.undone_revocations.iter();
     warnings.extend(undone.map(|revocation| format!("this revocation is undone, so repeat it: {revocation}")));
@@ -97,12 +129,11 @@ pub(super) async fn run(
         let (first, last) = (plan.last.next(), plan.backup_end);
         format!("the backup has a gap after the restored entry, so entries {first} to {last} cannot be restored")
     });
-    for warning in warnings.iter().cloned().chain(gap).chain(replay_warnings(&outcome)) {
-        output::progress(format!("warning: {warning}"));
-    }
+
     let details = json!({
         "time_ms": outcome.time.0,
         "paused": true,
+        "security_warnings": warnings,
         "backup_end": plan.backup_end.0,
         "digests_verified": outcome.digests.0,
         "undone_revocations": outcome.undone_revocations,
@@ -114,53 +145,13 @@ pub(super) async fn run(
         output::date(outcome.time.0),
         output::grouped(outcome.digests.0)
     );
-    arguments.finish(
-        environment,
-        &outcome.restored,
-        &outcome.catalog,
-        (warnings, details, note),
-    )
-}
-
-/// Restores the state of `plan`, from an earlier snapshot if a file of the planned one is lost. Returns the plan that succeeded.
-async fn restore_from_intact_base(
-    arguments: &Arguments,
-    options: RestoreOptions<'_>,
-    environment: &Environment,
-    (bucket, epochs): (&Bucket, &[Inventory]),
-    mut plan: Plan,
-) -> anyhow::Result<(Plan, Outcome)> {
-    let data = &arguments.data;
-    loop {
-        output::progress(format!(
-            "restoring entry {} of cluster {}, epoch {}, from the snapshot at entry {}",
-            plan.last,
-            plan.history.cluster.name(),
-            plan.history.epoch,
-            plan.snapshot.index
-        ));
-        let staging = Staging::create(&*environment.disk, &arguments.from, data)?;
-        let progress = Progress::new(None, arguments.json);
-        let request = Request {
-            plan: &plan,
-            data,
-            options,
-            registry: &Registry::new(Vec::new()),
-            ignores_digests: arguments.ignore_digests,
-            on_progress: &|step| progress.show(0, || step),
-        };
-        let outcome = restore(bucket, backend, request).await;
-        progress.clear();
-        let error = match outcome {
-            Ok(outcome) => return Ok((plan, outcome)),
-            Err(error) => error,
-        };
-        staging.discard_data();
-        let Some(earlier) = plan.fallback(epochs, &error) else {
-            return Err(explain(error).into());
-        };
-        output::progress(format!("warning: {error}; trying an earlier snapshot"));
-        plan = earlier;
+    warnings.extend(gap.into_iter().chain(replay_warnings(&outcome)));
+    Done {
+        restored: outcome.restored,
+        old: (*outcome.catalog).clone(),
+        warnings,
+        details,
+        note,
     }
 }
 

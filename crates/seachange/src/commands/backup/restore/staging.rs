@@ -10,16 +10,25 @@ use crate::cli::exit::CliError;
 
 /// The only file that a node leaves behind if it neither joined nor founded a cluster.
 const LOCK_FILE: &str = "lock";
+/// The files of an interrupted restore that the next one cannot use.
+const UNUSABLE_FILES: [&str; 5] = [
+    "log",
+    node::backup::PAUSE_FILE,
+    node::LEVEL_HOLD_FILE,
+    "restoring/node",
+    "restoring/backup",
+];
 
-/// A directory for temporary files, inside the new data directory. It is removed on drop.
+/// A directory for temporary files, inside the new data directory. It is removed on drop, unless it is kept.
 ///
-/// If the process is killed, the directory remains and prevents a node from founding an empty cluster there.
+/// A directory that remains prevents a node from founding an empty cluster there, and lets the next restore continue.
 pub struct Staging {
     path: PathBuf,
     /// The data directory, if it did not exist before.
     created: Option<PathBuf>,
-    /// The lock on a data directory in which an empty node has run.
-    _lock: Option<Box<dyn FileLock>>,
+    /// The locks on this directory, and on a data directory in which an empty node has run.
+    locks: Vec<Box<dyn FileLock>>,
+    is_kept: bool,
 }
 
 impl Staging {
@@ -29,18 +38,26 @@ impl Staging {
     /// `data` is not empty, is in use, is inside the source `from`, or cannot be written.
     pub fn create(disk: &dyn Disk, from: &Path, data: &Path) -> anyhow::Result<Staging> {
         Staging::require_empty(data)?;
-        let lock = Some(data.join(LOCK_FILE)).filter(|path| path.exists());
-        let lock = lock.map(|path| disk.lock(&path)).transpose().map_err(|error| {
-            let what = format!("cannot restore: {} cannot be locked: {error}", data.display());
-            CliError::failed(what, "Stop the node that uses this directory.")
-        })?;
-        let staging = Staging {
-            _lock: lock,
+        let lock = |directory: &Path| {
+            disk.lock(&directory.join(LOCK_FILE)).map_err(|error| {
+                let what = format!("cannot restore: {} cannot be locked: {error}", data.display());
+                CliError::failed(what, "Stop the node or the restore that uses this directory.")
+            })
+        };
+        let mut staging = Staging {
+            locks: Vec::from_iter(data.join(LOCK_FILE).exists().then(|| lock(data)).transpose()?),
+            // Until it is locked, the directory may belong to another restore.
+            is_kept: true,
             path: data.join(node::RESTORE_STAGING),
             created: (!data.exists()).then(|| data.to_owned()),
         };
         store::durable::create_dir_all(disk, &staging.path)
             .with_context(|| format!("cannot create {}", staging.path.display()))?;
+        staging.locks.push(lock(&staging.path)?);
+        // Another restore may have finished before the lock was free.
+        Staging::require_empty(data)?;
+        staging.is_kept = false;
+        staging.remove(&UNUSABLE_FILES);
         // If the destination were inside the source, the copy would include itself and never finish.
         if super::survivor::is_data_directory(from) && data.canonicalize()?.starts_with(from.canonicalize()?) {
             return Err(refused(data, "is inside the directory to restore from").into());
@@ -48,24 +65,39 @@ impl Staging {
         Ok(staging)
     }
 
-    /// Checks that `data` is new or empty, without writing anything.
+    /// Checks that `data` is new, is empty or has an interrupted restore, without writing anything.
     pub fn require_empty(data: &Path) -> Result<(), CliError> {
         // The root of a new file system has `lost+found`.
         let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != LOCK_FILE;
-        if fs::read_dir(data).is_ok_and(|entries| entries.flatten().any(is_content)) {
+        let is_interrupted =
+            data.join(node::RESTORE_STAGING).join(LOCK_FILE).exists() && !data.join("identity").exists();
+        if !is_interrupted && fs::read_dir(data).is_ok_and(|entries| entries.flatten().any(is_content)) {
             return Err(refused(data, "is not empty"));
         }
         Ok(())
     }
 
-    /// Deletes what a failed restore wrote to the data directory, so that the restore can be repeated.
+    /// Deletes the state and the streams of an earlier attempt.
     pub fn discard_data(&self) {
-        let Some(data) = self.path.parent() else { return };
-        for directory in ["state", "streams", "log"] {
-            // Anything that remains is reported by the next attempt.
-            let _ = fs::remove_dir_all(data.join(directory));
+        self.remove(&["restoring/journal", "state", "streams"]);
+    }
+
+    /// Ends a failed restore. If `is_resumable` is set and there is work to keep, returns `true`, and otherwise deletes it.
+    pub fn fail(mut self, is_resumable: bool) -> bool {
+        self.remove(&UNUSABLE_FILES);
+        let has_downloads = fs::read_dir(self.path.join("downloads")).is_ok_and(|entries| entries.count() > 1);
+        self.is_kept = is_resumable && (has_downloads || self.path.with_file_name("streams").exists());
+        if !self.is_kept {
+            self.discard_data();
         }
-        let _ = fs::remove_file(data.join(node::backup::PAUSE_FILE));
+        self.is_kept
+    }
+
+    /// Deletes files or directories of the data directory. The next attempt reports any that remains.
+    fn remove(&self, names: &[&str]) {
+        for path in names.iter().map(|name| self.path.with_file_name(name)) {
+            let _ = fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path));
+        }
     }
 
     /// Returns the directory's path.
@@ -81,6 +113,9 @@ fn refused(data: &Path, reason: &str) -> CliError {
 
 impl Drop for Staging {
     fn drop(&mut self) {
+        if self.is_kept {
+            return;
+        }
         let _ = fs::remove_dir_all(&self.path);
         // Removal succeeds only if the directory is empty, which means that the restore failed before it wrote
         // anything.

@@ -68,7 +68,10 @@ fn blocks_restart(finding: &HealthFinding) -> bool {
     use HealthCode as C;
     let is_timers = matches!(finding.code, C::TimersLate | C::TimersFailed | C::TimersUncounted);
     let is_expiry = matches!(finding.code, C::CertificateExpiring | C::CaExpiring | C::TokenExpiring);
-    let is_backup = matches!(finding.code, C::BackupLagging | C::BackupGap);
+    let is_backup = matches!(
+        finding.code,
+        C::BackupLagging | C::BackupGap | C::BackupSnapshotOverdue | C::BackupLoss | C::TieringDamaged
+    );
     let is_calls = matches!(finding.code, C::CallsFailed | C::CallsDelayed);
     // Unreadable rows are the same on every node, so stopping one changes nothing.
     let is_rows = finding.code == C::RowsUnreadable;

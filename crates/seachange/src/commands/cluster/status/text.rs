@@ -1,6 +1,6 @@
 use client::health::describe_backup;
-use client::health::format::{bytes, timer_count};
-use client::wire::{ChangeRecord, ClusterOverview, HealthCode, MemberHealth, Role};
+use client::health::format::{bytes, duration, timer_count};
+use client::wire::{BackupStatus, ChangeRecord, ClusterOverview, HealthCode, MemberHealth, Role};
 
 use super::view::{ApplicationView, RollView, View};
 use crate::cli::output::{date, grouped, table};
@@ -56,7 +56,7 @@ pub(super) fn describe(view: &View) -> String {
     parts.extend(state_size(overview));
     parts.extend(timers(overview));
     let backup = overview.backup.as_ref();
-    parts.extend(backup.map(|it| format!("Backup at {}: {}.", it.destination, describe_backup(it))));
+    parts.extend(backup.map(backup_state));
     if !overview.level_faults.is_empty() {
         parts.push(faults(overview));
     }
@@ -204,6 +204,26 @@ fn verdict(view: &View) -> String {
     }
     let text = format!("The cluster is unhealthy: {}.", view.problems.join("; "));
     paint(&text, Highlight::Bad)
+}
+
+fn backup_state(backup: &BackupStatus) -> String {
+    let state = format!("Backup at {}: {}.", backup.destination, describe_backup(backup));
+    let (Some(index), Some(from), Some(to)) = (backup.oldest_index, backup.oldest_time_ms, backup.time_ms) else {
+        return state;
+    };
+    let ago = |age_ms: Option<u64>| {
+        age_ms.map_or("none yet".to_owned(), |age_ms| {
+            format!("{} ago", duration(age_ms / 1000))
+        })
+    };
+    format!(
+        "{state}\nRestorable from {} (entry {}) to {}. Newest snapshot: {}. Last complete scrub: {}.",
+        date(from),
+        grouped(index),
+        date(to),
+        ago(backup.snapshot_age_ms),
+        ago(backup.verified_age_ms)
+    )
 }
 
 #[cfg(test)]

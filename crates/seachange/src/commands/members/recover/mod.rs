@@ -1,6 +1,7 @@
 //! `seachange recover`: restarts a cluster from a surviving member after it has permanently lost a majority of its
 //! voters.
 
+mod backup;
 mod plan;
 mod survivor;
 pub(crate) mod warnings;
@@ -14,6 +15,7 @@ use store::state::{Backend, DiskBackend, DiskOptions, Error as BackendError};
 
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
+use backup::BackupFlags;
 pub use plan::Plan;
 pub use survivor::Survivor;
 
@@ -48,6 +50,8 @@ or must be permanently isolated: if a majority of them still runs elsewhere, it 
         /// Reason for the recovery, which is recorded
         #[arg(long, default_value = "")]
         reason: String,
+        #[command(flatten)]
+        backup: BackupFlags,
     },
     /// Apply a plan to the survivor's data directory; then start the survivor
     #[command(after_help = "Example:\n  seachange recover apply plan.json --data ./a")]
@@ -58,6 +62,11 @@ or must be permanently isolated: if a majority of them still runs elsewhere, it 
         /// Data directory of the survivor that the plan names, which must be stopped
         #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
         data: PathBuf,
+        /// Recover even if the backup has entries that cannot be added to the survivor
+        #[arg(long)]
+        accept_backup_loss: bool,
+        #[command(flatten)]
+        backup: BackupFlags,
     },
 }
 
@@ -85,14 +94,24 @@ impl Command {
                 survivors,
                 destroyed,
                 reason,
+                backup,
             } => {
                 let survivors: Vec<Survivor> = survivors.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
-                let plan = Plan::of(&survivors, &destroyed, reason)?;
+                let mut plan = Plan::of(&survivors, &destroyed, reason)?;
+                plan.backup = backup.examine(&plan, &environment).await?;
                 output::progress(plan.text());
                 output::json(&plan)
             }
-            Command::Apply { plan, data } => {
-                let plan: Plan = read(&plan)?;
+            Command::Apply {
+                plan,
+                data,
+                accept_backup_loss,
+                backup,
+            } => {
+                let mut plan: Plan = read(&plan)?;
+                backup
+                    .catch_up(&mut plan, &data, accept_backup_loss, &environment)
+                    .await?;
                 let (last, entry) = plan.to_recovery()?;
                 let recovery = node::recover(&environment, backend, &data, last, entry).await;
                 let node::Recovery { index, level } =

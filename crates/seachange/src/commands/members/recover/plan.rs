@@ -4,6 +4,7 @@ use machine::{ClusterId, Index, NodeId, Recover, Term};
 use node::PlannedLog;
 use serde::{Deserialize, Serialize};
 
+use super::backup::PlannedBackup;
 use super::survivor::Survivor;
 use super::warnings;
 use crate::cli::exit::CliError;
@@ -23,6 +24,9 @@ pub struct Plan {
     pub may_lose: bool,
     /// The operator's reason for the recovery.
     pub reason: String,
+    /// The continuous backup, if it has entries that the survivor may lack or could not be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<PlannedBackup>,
 }
 
 impl Plan {
@@ -81,6 +85,7 @@ impl Plan {
             committed: survivors.iter().map(|survivor| survivor.committed).max().unwrap_or(0),
             may_lose: best.voters.iter().any(|voters| is_majority(&lost, voters)),
             destroyed: dead,
+            backup: None,
             reason,
         })
     }
@@ -88,6 +93,12 @@ impl Plan {
     /// Describes the plan's consequences for the operator.
     pub fn text(&self) -> String {
         let Survivor { name, last, .. } = &self.survivor;
+        // The backup's entries are committed, and replace or confirm those of the survivor.
+        let added = self.backup.as_ref().and_then(|backup| backup.last);
+        let (last, committed) = (&added.unwrap_or(*last), added.unwrap_or(self.committed));
+        let name = added.map_or(name.clone(), |last| {
+            format!("{name} and the backup's entries up to {}", output::grouped(last))
+        });
         let destroyed: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
         let lost = if self.may_lose {
             format!(
@@ -98,12 +109,12 @@ impl Plan {
         } else {
             "no acknowledged commands are lost".to_owned()
         };
-        let retained = match last.saturating_sub(self.committed) {
+        let retained = match last.saturating_sub(committed) {
             0 => String::new(),
             retained => format!(
                 "\nthe plan keeps {} entries that may never have been acknowledged: {} to {}",
                 output::grouped(retained),
-                output::grouped(self.committed + 1),
+                output::grouped(committed + 1),
                 output::grouped(*last)
             ),
         };

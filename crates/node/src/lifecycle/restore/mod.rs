@@ -1,6 +1,8 @@
 //! Creates a new cluster from a backup. The new cluster has the old cluster's state at one index, but a new cluster id,
 //! so that nodes of the old cluster can never join it.
 
+pub(crate) mod events;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,22 +11,24 @@ use bytes::Bytes;
 use environment::{BoxFuture, Environment};
 use machine::log::codec::Codec;
 use machine::{
-    Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, TableId,
-    catalog_in, restore_row,
+    Catalog, ClusterId, Index, LEVEL_MAX, Level, Machine, NodeId, RegisterNode, Row, RowSums, Security, StateDigest,
+    TableId, catalog_in, restore_row,
 };
 use store::format::identity::{self, StoredIdentity};
 use store::log::{Identity, Log, LogOptions, Vote};
-use store::snapshot::{Header, Reader};
-use store::state::{Backend, Error as BackendError, Write};
+use store::snapshot::{Header, Reader, SegmentExtent};
+use store::state::{Backend, Error as BackendError, State, StateOptions, Write};
 use store::streams;
 
+use self::events::Events;
 use crate::limits::INSTALL_BATCH_BYTES;
+use crate::members::level_hold;
 use crate::members::recovery::OpenBackend;
 use crate::raft::lone_voter_record;
 use crate::storage::checkpoint::{MembersRow, node_rows};
 use crate::storage::error::StorageError;
 use crate::storage::repair::{Bundle, wait_for};
-use crate::tiering::Transfer;
+use crate::tiering::{LostEvents, Transfer};
 
 /// The reason that a backup could not be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +38,22 @@ pub enum RestoreError {
     /// The backup is incomplete or the target directory is not empty.
     #[error("{0}")]
     Rejected(String),
+    #[error(transparent)]
+    Backup(#[from] crate::backup::Error),
+    /// Everything else can be restored, but the operator has not accepted these losses.
+    #[error("the objects of {} events are missing or damaged", .0.iter().map(LostEvents::count).sum::<u64>())]
+    LostEvents(Vec<LostEvents>),
+}
+
+/// A report of a running restore.
+pub enum RestoreEvent {
+    /// `total` is zero if it is unknown.
+    Progress {
+        step: &'static str,
+        done: u64,
+        total: u64,
+    },
+    Notice(String),
 }
 
 impl<E> From<E> for RestoreError
@@ -68,10 +88,14 @@ pub struct Restored {
     pub rows: u64,
     /// The level of both clusters at that index.
     pub level: Level,
+    /// Whether the new cluster has inherited a hold on that level.
+    pub is_level_held: bool,
+    /// The ranges whose loss was accepted.
+    pub lost: Vec<LostEvents>,
 }
 
 /// The settings of the restored cluster.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct RestoreOptions<'a> {
     /// The name of its first node.
     pub name: &'a str,
@@ -81,6 +105,9 @@ pub struct RestoreOptions<'a> {
     pub reset_tls: bool,
     /// The buckets between which offloaded segments are copied. They are required if there are such segments.
     pub tiering: Option<&'a Transfer>,
+    /// Whether to continue without the events whose objects are missing or damaged.
+    pub accepts_lost_events: bool,
+    pub on_event: &'a (dyn Fn(RestoreEvent) + Sync),
 }
 
 /// Returns the catalog in a backup, without writing anything. Blocks.
@@ -139,19 +166,18 @@ fn restore_boxed<'a>(
         let reader = Reader::open(disk, &bundle.snapshot)?;
         let header = reader.header().clone();
         let absent = streams::missing(disk, &bundle.streams, &header.streams)?;
-        if let Some((stream, segment)) = absent.first() {
-            return Err(RestoreError::Rejected(format!(
-                "the backup in {} is incomplete: the segment of stream {stream} that starts at event {} is missing \
-                 or damaged",
-                from.display(),
-                segment.base
-            )));
-        }
+
         disk.create_dir_all(data)?;
         let backend = backend(&data.join("state"))?;
         load_rows(&*backend, reader)?;
-        copy_streams(environment, &bundle, &header, data)?;
-        refound(environment, backend, &header, data, options, false).await
+        copy_streams(environment, &bundle, &header, data, &absent)?;
+        let machine = Machine::load(&State::open(backend.clone(), StateOptions::default()))?;
+        let placeholders = events::fill_gaps(disk, &data.join("streams"), &header, machine.time())?;
+        let mut events = Events::new(environment, data, header.cluster, None, options)?;
+        let losses = events.gather(&machine, &placeholders).await?;
+        let lost = events.settle(losses).await?;
+        let restored = refound(environment, backend, &header, data, events.cluster, options, false).await?;
+        Ok(Restored { lost, ..restored })
     })
 }
 
@@ -178,11 +204,11 @@ pub(crate) async fn refound(
     backend: Arc<dyn Backend>,
     header: &Header,
     data: &Path,
+    cluster: ClusterId,
     options: RestoreOptions<'_>,
     lifts_deadlines: bool,
 ) -> Result<Restored, RestoreError> {
-    let cluster = header.cluster.restored(environment.chance.next_u64());
-    let founder = RegisterNode {
+    let mut founder = RegisterNode {
         nonce: environment.chance.next_u64(),
         name: options.name.to_owned(),
         // The node registers its addresses when it starts.
@@ -202,6 +228,11 @@ pub(crate) async fn refound(
     })?;
     let (table, key, mut row, mut catalog) = found.ok_or_else(no_catalog)?;
     adjust(&mut catalog, header.index, options, lifts_deadlines);
+    let is_level_held = catalog.is_level_held() && catalog.cluster.level < LEVEL_MAX;
+    if is_level_held {
+        founder = founder.holding(catalog.cluster.level);
+        level_hold::save(&*environment.disk, data, catalog.cluster.level)?;
+    }
     row.document = catalog.to_bytes().into();
     let (row, founded) = restore_row(table, &key, row, cluster, options.keep_tokens, &founder)?;
     let (node, level) = founded.ok_or_else(no_catalog)?;
@@ -211,12 +242,10 @@ pub(crate) async fn refound(
             "the restored rows do not match their digest".to_owned(),
         ));
     }
-    copy_offloaded(environment, &*backend, header.cluster, cluster, options.tiering).await?;
-    let alone = BTreeMap::from([(node, String::new())]);
-    let members = lone_voter_record(header.index, header.term, node, alone)
-        .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))?;
+
+    let members = founding_members(header, node)?;
     let mut batch = vec![(table, key, Some(row))];
-    batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
+    batch.extend(node_rows(&members.to_bytes(), &sums));
     backend.write(batch)?;
     drop(backend);
     begin_log(environment, header, data, Identity { cluster, node }).await?;
@@ -236,34 +265,16 @@ pub(crate) async fn refound(
         digest: header.digest,
         rows: sums.rows,
         level,
+        is_level_held,
+        lost: Vec::new(),
     })
 }
 
-/// Copies the offloaded segments to the keys of the new cluster, which therefore shares no object with the old one.
-async fn copy_offloaded(
-    environment: &Environment,
-    backend: &dyn Backend,
-    old: ClusterId,
-    new: ClusterId,
-    transfer: Option<&Transfer>,
-) -> Result<(), RestoreError> {
-    let state = machine::tiering::State::load(&*backend.view())?;
-    let segments = state.stored().count();
-    let reason = match transfer {
-        _ if segments == 0 => return Ok(()),
-        Some(transfer) => match transfer.copy(environment, &state, old, new).await {
-            Ok(()) => return Ok(()),
-            Err(error) => format!(
-                "cannot copy the offloaded segments ({error}); check --tiering-url, and give the old cluster's bucket \
-                 with --source-tiering-url if it is a different one"
-            ),
-        },
-        None => format!(
-            "{segments} segments are offloaded to object storage; give the new cluster's bucket with --tiering-url, so \
-             that they can be copied"
-        ),
-    };
-    Err(RestoreError::Rejected(reason))
+fn founding_members(header: &Header, node: NodeId) -> Result<MembersRow, RestoreError> {
+    let record = lone_voter_record(header.index, header.term, node, BTreeMap::from([(node, String::new())]));
+    record
+        .map(MembersRow)
+        .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))
 }
 
 /// Applies the options of a restore to the old cluster's catalog at the entry `index`.
@@ -284,14 +295,24 @@ fn adjust(catalog: &mut Catalog, index: Index, options: RestoreOptions<'_>, lift
 }
 
 /// Copies the stream segments, so that the backup stays intact.
-fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, data: &Path) -> Result<(), RestoreError> {
+fn copy_streams(
+    environment: &Environment,
+    bundle: &Bundle,
+    header: &Header,
+    data: &Path,
+    absent: &[(String, SegmentExtent)],
+) -> Result<(), RestoreError> {
     let disk = &*environment.disk;
     let streams_dir = data.join("streams");
     disk.create_dir_all(&streams_dir)?;
     for (stream, extent) in &header.streams {
         let directory = streams_dir.join(stream);
         disk.create_dir_all(&directory)?;
-        for segment in &extent.segments {
+        for segment in extent
+            .segments
+            .iter()
+            .filter(|it| !absent.contains(&(stream.clone(), **it)))
+        {
             let from = disk.open(&streams::segment_path(&bundle.streams, stream, segment.base))?;
             let to = disk.create_new(&streams::segment_path(&streams_dir, stream, segment.base))?;
             let mut buffer = vec![0; store::limits::STREAM_READ_BYTES];

@@ -1,0 +1,189 @@
+//! Compares the survivor with the continuous backup, and adds the entries that only the backup has.
+
+use std::path::Path;
+use std::time::Duration;
+
+use environment::Environment;
+use node::backup::Bucket;
+use node::backup::catch_up::{CaughtUp, catch_up, ends};
+use serde::{Deserialize, Serialize};
+
+use super::{Plan, Survivor, backend};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::commands::backup::source::{AccessFlags, retry_for};
+
+/// The time for which an outage of the destination may delay a recovery.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
+
+/// Flags that give a recovery access to the continuous backup.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Continuous backups")]
+pub struct BackupFlags {
+    /// Destination of the cluster's backup, whose newer entries are added to the survivor; the plan records it
+    #[arg(long, env = "SEACHANGE_BACKUP_URL", value_name = "URL")]
+    pub backup_url: Option<String>,
+    #[command(flatten)]
+    pub access: AccessFlags,
+}
+
+/// The backup that a plan uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedBackup {
+    pub url: String,
+    /// The backup's last entry, unless it could not be listed.
+    pub last: Option<u64>,
+}
+
+fn warn_unchecked(reason: impl std::fmt::Display) {
+    output::progress(format!(
+        "warning: the backup may have acknowledged commands that the survivor lacks, but it was not compared: {reason}"
+    ));
+}
+
+impl BackupFlags {
+    fn open(&self, url: &str, environment: &Environment) -> Result<Bucket, CliError> {
+        Ok(self
+            .access
+            .open(Path::new(url), retry_for(RETRY_PERIOD), environment)?
+            .1)
+    }
+
+    /// Returns the backup, unless it is known to add nothing. No problem with the backup prevents a plan.
+    pub(super) async fn examine(
+        &self,
+        plan: &Plan,
+        environment: &Environment,
+    ) -> anyhow::Result<Option<PlannedBackup>> {
+        let Some(url) = self.backup_url.clone() else {
+            if plan.may_lose {
+                output::progress(
+                    "If the cluster has a continuous backup, pass --backup-url: it may have newer entries.",
+                );
+            }
+            return Ok(None);
+        };
+        // A rejected URL may contain a secret, so the plan does not record it.
+        let Ok(bucket) = self.open(&url, environment).inspect_err(|error| warn_unchecked(error)) else {
+            return Ok(url
+                .parse::<objects::Location>()
+                .is_ok()
+                .then_some(PlannedBackup { url, last: None }));
+        };
+        let (survivor, (log, _)) = (&plan.survivor, plan.to_recovery()?);
+        let Ok(ends) = ends(&bucket, log.cluster, survivor.epoch)
+            .await
+            .inspect_err(|error| warn_unchecked(error))
+        else {
+            return Ok(Some(PlannedBackup { url, last: None }));
+        };
+        let (own, later): (Vec<_>, Vec<_>) = ends
+            .into_iter()
+            .partition(|(history, _)| history.epoch.number == survivor.epoch);
+        for (history, (last, _)) in later {
+            let epoch = history.epoch;
+            output::progress(format!(
+                "warning: the survivor lacks epoch {epoch} of the backup, which ends at entry {last}; to keep it, restore instead"
+            ));
+        }
+        let last = match own[..] {
+            [(_, (last, term))] if (term, last) > (log.last.1, log.last.0) => Some(last.0),
+            [(_, (last, _))] => {
+                output::progress(format!(
+                    "the backup ends at entry {last}, and has nothing that the survivor lacks"
+                ));
+                return Ok(None);
+            }
+            _ => {
+                warn_unchecked(format!(
+                    "{url} has no single backup of epoch {} of this cluster",
+                    survivor.epoch
+                ));
+                None
+            }
+        };
+        Ok(Some(PlannedBackup { url, last }))
+    }
+
+    /// Adds the backup's newer entries to the survivor, and updates the plan accordingly.
+    pub(super) async fn catch_up(
+        &self,
+        plan: &mut Plan,
+        data: &Path,
+        accepts_loss: bool,
+        environment: &Environment,
+    ) -> anyhow::Result<()> {
+        let Some(url) = self.backup_url.as_ref().or(plan.backup.as_ref().map(|it| &it.url)) else {
+            return Ok(());
+        };
+        let ((log, entry), mut end) = (plan.to_recovery()?, plan.backup.as_ref().and_then(|it| it.last));
+        let (survivor, shortfall) = match self.open(url, environment) {
+            Ok(bucket) => {
+                let caught_up = catch_up(&bucket, backend, data, entry.survivor, log).await;
+                let caught_up = caught_up.map_err(|error| CliError::failed(format!("cannot recover: {error}"), ""))?;
+                // The recovery reports why the directory does not match the plan.
+                let Some(CaughtUp {
+                    survivor,
+                    backup_end,
+                    shortfall,
+                }) = caught_up
+                else {
+                    return Ok(());
+                };
+                let has_shrunk = backup_end.map(|it| it.0) < end;
+                end = end.max(backup_end.map(|it| it.0));
+                (
+                    Survivor::from(survivor),
+                    shortfall
+                        .map(|it| it.to_string())
+                        .or(has_shrunk.then(|| "its last pages have disappeared".to_owned())),
+                )
+            }
+            Err(error) => (plan.survivor.clone(), Some(error.what)),
+        };
+        let has_changed = (survivor.last, survivor.last_term) != (plan.survivor.last, plan.survivor.last_term);
+        if has_changed {
+            output::progress(format!(
+                "added the backup's entries up to {} to the survivor's log",
+                output::grouped(survivor.last)
+            ));
+        }
+        match (shortfall, end) {
+            (Some(reason), Some(end)) => {
+                let what =
+                    format!("the backup ends at entry {end}, but the survivor cannot get all its entries: {reason}");
+                if !accepts_loss {
+                    let again = if has_changed {
+                        " Collect and plan again before you repeat this command."
+                    } else {
+                        ""
+                    };
+                    let remedy = format!(
+                        "Fix the cause, or use `seachange restore` instead. To recover without them, pass --accept-backup-loss.{again}"
+                    );
+                    return Err(CliError::failed(what, remedy).with_code("backup_is_newer").into());
+                }
+                output::progress(format!("warning: {what}"));
+            }
+            (Some(reason), None) => warn_unchecked(reason),
+            (None, _) => {}
+        }
+        let is_unknown = |node: &u64| !plan.survivor.names.contains_key(node) && !plan.destroyed.contains_key(node);
+        let joined: Vec<&str> = survivor
+            .names
+            .iter()
+            .filter(|(node, _)| is_unknown(node))
+            .map(|(_, name)| name.as_str())
+            .collect();
+        if has_changed && !joined.is_empty() {
+            let what = format!(
+                "those entries add members that the plan does not account for: {}",
+                joined.join(", ")
+            );
+            return Err(CliError::failed(what, "Collect and plan again.").into());
+        }
+        (plan.committed, plan.survivor) = (plan.committed.max(survivor.committed), survivor);
+        Ok(())
+    }
+}
