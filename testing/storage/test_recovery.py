@@ -1,0 +1,98 @@
+"""Recovers from a survivor that is behind the backup."""
+
+import json
+
+from backup_case import BackupCase, flip
+
+
+class Recovery(BackupCase):
+    def setUp(self):
+        super().setUp()
+        self.start()
+        self.others = [self.add_node(name, f"--join={self.node.peer}") for name in "bc"]
+        for node in self.others:
+            self.start(node=node)
+        self.node.until("the voters", lambda: sum(it["voter"] for it in self.node.status()["members"]) == 3)
+        self.create_topic()
+        self.produce(300)
+        index = self.await_backup()
+        for node in self.others:
+            node.until("the replication", lambda node=node: node.status()["applied"] >= index)
+
+    def lose_majority(self, survivor):
+        survivor.kill()
+        self.produce(700)
+        self.await_backup()
+        for node in self.workspace.nodes:
+            node.kill()
+        self.node = survivor
+
+    def recover(self, *flags, code=0):
+        summary, plan = (self.workspace.directory / name for name in ("survivor.json", "plan.json"))
+        summary.write_text(self.cli("recover", "collect", f"--data={self.node.data}").stdout)
+        destroyed = [f"--destroyed={name}" for name in "abc" if name != self.node.name]
+        plan.write_text(self.cli("recover", "plan", summary, *destroyed).stdout)
+        self.cli("recover", "apply", plan, f"--data={self.node.data}", *flags, code=code)
+        return json.loads(summary.read_text())
+
+    def use_backup(self):
+        self.workspace.environment["SEACHANGE_BACKUP_URL"] = self.backup_url
+
+    def test_backup_completes_the_survivor(self):
+        self.lose_majority(self.others[1])
+        self.use_backup()
+        self.recover()
+        self.start()
+        self.check_records(self.node, 0, 1000)
+        self.node.until("the comparison", lambda: self.objects("notes/released"))
+        self.assertNotIn("backup_loss", self.findings())
+        self.await_backup()
+        self.check_restore()
+
+    def test_backup_replaces_uncommitted_entries(self):
+        survivor = self.node
+        for node in self.others:
+            node.kill()
+        with self.assertRaises(AssertionError):
+            self.admin("settings", "set", "stream-segment-bytes", "1MiB", "--timeout=1")
+        survivor.kill()
+        for node in self.others:
+            node.start(f"--backup-url={self.backup_url}")
+        self.node = self.others[0]
+        self.node.call("GET", "/readyz")
+        self.lose_majority(survivor)
+        self.use_backup()
+        summary = self.recover()
+        self.assertGreater(summary["last"], summary["committed"])
+        self.start()
+        self.check_records(self.node, 0, 1000)
+        self.assertGreater(len(self.node.files("streams/*-t.0/*.segment")), 14)
+
+    def test_damaged_page_needs_acceptance(self):
+        self.lose_majority(self.others[1])
+        flip(self.objects("log/*")[-1])
+        self.use_backup()
+        self.recover(code=1)
+        self.recover("--accept-backup-loss")
+        self.start()
+        self.await_finding("backup_loss")
+
+    def test_earlier_epoch_awaits_acceptance(self):
+        self.lose_majority(self.others[1])
+        self.recover()
+        self.start("--backup-retain-hours=1")
+        self.await_finding("backup_loss")
+        self.await_backup()
+        first = next(self.backup.glob("*/2-*/snapshots/*.done"))
+        for _ in range(3):
+            self.next_snapshot()
+
+        def has_expired(paths):
+            self.clock.advance(1)
+            return not any(path.exists() for path in paths)
+
+        self.node.until("retention", lambda: has_expired([first]), interval=1)
+        self.count = 1000
+        self.check_restore("--epoch=1")
+        self.admin("backup", "accept-loss")
+        self.node.until("the deletion", lambda: has_expired(self.backup.glob("*/1/*/0*")), interval=1)

@@ -1,0 +1,155 @@
+"""Restores from backups with missing and damaged objects."""
+
+import shutil
+import subprocess
+from datetime import UTC, datetime, timedelta
+
+from backup_case import TIERED, BackupCase, flip
+from node import LEVEL_3_BINARY, Rejected
+
+
+class Restore(BackupCase):
+    def fill(self, *topic_flags):
+        """Creates a backup whose first snapshot is empty, and whose second has most records."""
+        self.start()
+        self.await_backup()
+        self.create_topic(*topic_flags)
+        self.produce(400)
+        if topic_flags:
+            self.await_eviction()
+        self.next_snapshot()
+        self.produce(200)
+        self.await_backup()
+        self.node.kill()
+
+    def expire_first_snapshot(self):
+        for path in self.objects("snapshots/*")[:2]:
+            path.unlink()
+
+    def check_accepted_loss(self):
+        self.assertIn("events_lost", self.restore(code=1))
+        (lost,) = self.restore("--accept-lost-events")["lost_events"]
+        self.assertLess(lost["last"] - lost["first"], 65)
+        self.start(node=self.new)
+        self.check_records(self.new, 0, lost["first"])
+        self.check_records(self.new, lost["last"] + 1, self.count)
+        with self.assertRaisesRegex(Rejected, "events_lost"):
+            self.check_records(self.new, lost["last"], self.count)
+        consumer = ["kcat", "-C", "-e", "-b", self.kafka[self.new], "-t", "t", "-o", str(lost["first"])]
+        self.assertIn(b"Invalid message", subprocess.run(consumer, capture_output=True, timeout=60).stderr)
+        self.new.verify()
+        self.node = self.new
+        self.admin("resume")
+        self.admin("backup", "scrub")
+        self.admin("backup", f"--to={self.workspace.directory}/copy")
+        self.admin("status", "--check")
+
+    def test_damaged_snapshot_falls_back(self):
+        self.fill()
+        flip(self.objects("snapshots/*.done")[-1].with_suffix(""))
+        self.check_restore()
+
+    def test_manifests_are_not_needed(self):
+        self.fill()
+        for path in self.objects("snapshots/*.done"):
+            path.unlink()
+        self.check_restore()
+
+    def test_damaged_segment_falls_back(self):
+        self.fill()
+        flip(self.objects("segments/*-t.0/*")[1])
+        self.check_restore()
+
+    def test_log_rebuilds_offloaded_objects(self):
+        self.fill(*TIERED)
+        shutil.rmtree(self.tier)
+        self.assertIn("offsets 0 to", self.verify(code=1))
+        self.check_restore()
+
+    def test_lost_segment_needs_acceptance(self):
+        self.fill()
+        self.expire_first_snapshot()
+        self.objects("segments/*-t.0/*")[2].unlink()
+        self.check_accepted_loss()
+
+    def test_log_continues_lost_last_segment(self):
+        self.fill()
+        self.expire_first_snapshot()
+        flip(self.objects("segments/*-t.0/*")[-1])
+        self.check_accepted_loss()
+
+    def test_lost_offloaded_object_needs_acceptance(self):
+        self.fill(*TIERED)
+        self.expire_first_snapshot()
+        flip(self.offloaded()[2])
+        self.check_accepted_loss()
+
+    def test_undecryptable_object_is_not_lost(self):
+        self.fill(*TIERED)
+        self.expire_first_snapshot()
+        self.offloaded()[2].write_bytes(b"age-encryption.org/v1\n")
+        self.assertIn("--tiering-key-file", self.restore("--accept-lost-events", code=1))
+
+    def test_damaged_page_ends_the_range(self):
+        self.fill()
+        page = self.objects("log/*")[-1]
+        flip(page)
+        last = int(page.name.split("-")[1]) - 1
+        self.assertIn(f"--to-index {last}", self.restore("--accept-lost-events", code=1))
+        self.assertEqual(self.restore(f"--to-index={last}")["index"], last)
+
+    def test_dry_run_writes_nothing(self):
+        self.fill(*TIERED)
+        before = set(self.workspace.directory.rglob("*"))
+        planned = self.restore("--dry-run")
+        self.assertEqual(set(self.workspace.directory.rglob("*")), before)
+        self.assertEqual(planned["digest"], self.restore()["digest"])
+
+    def test_copies_replace_the_tiering_bucket(self):
+        self.start("--backup-copy-offloaded")
+        self.await_backup()
+        self.create_topic(*TIERED)
+        self.produce(400)
+        self.await_eviction()
+        self.next_snapshot()
+        flip(self.offloaded()[1])
+        self.admin("backup", "scrub")
+        self.node.kill()
+        self.verify()
+        self.expire_first_snapshot()
+        shutil.rmtree(self.tier)
+        self.check_restore()
+
+    def test_idle_time_is_restorable(self):
+        self.start()
+        self.create_topic()
+        self.await_backup()
+
+        def is_recorded():
+            self.clock.advance(1)
+            return self.objects("notes/idle")
+
+        self.node.until("the note", is_recorded, interval=2)
+        self.node.kill()
+        last = self.restore("--dry-run")
+        time = datetime.fromtimestamp(last["time_ms"] / 1000, UTC) + timedelta(milliseconds=2)
+        self.assertEqual(self.restore(f"--to-time={time.isoformat()}")["index"], last["index"])
+
+    def test_released_backup_and_hold_survive(self):
+        buckets = f"--backup-url={self.backup_url}", f"--tiering-url={self.tier_url}"
+        self.node.start(*buckets, command=[LEVEL_3_BINARY])
+        self.node.call("GET", "/readyz")
+        self.create_topic(*TIERED)
+        self.produce(300)
+        self.await_eviction()
+        self.await_backup()
+        self.start()
+        self.node.until("the upgrade", lambda: b"0.3.0" not in self.node.request("GET", "/v1/members"))
+        self.admin("level", "hold")
+        self.await_backup()
+        self.node.kill()
+        self.check_restore()
+        self.node = self.new
+        self.admin("resume")
+        self.admin("level", "raise", code=1)
+        self.assertEqual((self.new.data / "level-hold").read_text(), "3")
