@@ -210,6 +210,54 @@ groups:
           summary: "node {{ $labels.instance }} found a gap in the backup"
           runbook: "docs/runbooks/failing-backup.md#gaps"
 
+      - alert: SeachangeBackupFailing
+        expr: seachange_backup_snapshot_overdue == 1 or seachange_backup_failing_seconds > 600
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} cannot upload a snapshot, or cannot maintain the backup"
+          runbook: "docs/runbooks/failing-backup.md"
+
+      - alert: SeachangeBackupDamaged
+        expr: seachange_backup_damaged_objects > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} found damaged objects in the backup"
+          runbook: "docs/runbooks/failing-backup.md#damaged-objects"
+
+      - alert: SeachangeBackupUnverified
+        expr: seachange_backup_verified_age_seconds > 14 * 86400
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} has not verified the whole backup for two weeks"
+          runbook: "docs/runbooks/failing-backup.md#damaged-objects"
+
+      - alert: SeachangeBackupLoss
+        expr: seachange_backup_unaccepted_losses > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "node {{ $labels.instance }} reports a loss of backed-up entries"
+          runbook: "docs/runbooks/failing-backup.md#losses"
+
+      - alert: SeachangeTieringFailing
+        expr: seachange_tiering_failing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} cannot use the bucket of tiered storage"
+          runbook: "docs/guides/tiered-storage.md#failures"
+
+      - alert: SeachangeTieringDamaged
+        expr: seachange_tiering_damaged_objects > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "node {{ $labels.instance }} found missing or damaged offloaded objects"
+          runbook: "docs/guides/tiered-storage.md#failures"
+
       - alert: SeachangeFilesRunOut
         expr: process_open_fds{job="seachange"} / process_max_fds{job="seachange"} > 0.8
         for: 5m

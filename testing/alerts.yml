@@ -55,6 +55,65 @@ tests:
               summary: "node a:1 found a gap in the backup"
               runbook: "docs/runbooks/failing-backup.md#gaps"
 
+  - name: objects are lost, and snapshots fail
+    interval: 15s
+    input_series:
+      - {series: 'seachange_backup_snapshot_overdue{instance="a:1"}', values: '0x16 1x24'}
+      - {series: 'seachange_backup_damaged_objects{instance="a:1"}', values: '0x16 1x24'}
+      - {series: 'seachange_backup_verified_age_seconds{instance="a:1"}', values: '0x16 2000000x24'}
+      - {series: 'seachange_backup_unaccepted_losses{instance="a:1"}', values: '0x16 1x24'}
+      - {series: 'seachange_tiering_failing{instance="a:1"}', values: '0x16 1x24'}
+      - {series: 'seachange_tiering_damaged_objects{instance="a:1"}', values: '0x16 1x24'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: SeachangeBackupFailing, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeBackupFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 cannot upload a snapshot, or cannot maintain the backup"
+              runbook: "docs/runbooks/failing-backup.md"
+      - {eval_time: 5m, alertname: SeachangeBackupDamaged, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeBackupDamaged
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 found damaged objects in the backup"
+              runbook: "docs/runbooks/failing-backup.md#damaged-objects"
+      - {eval_time: 5m, alertname: SeachangeBackupUnverified, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeBackupUnverified
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 has not verified the whole backup for two weeks"
+              runbook: "docs/runbooks/failing-backup.md#damaged-objects"
+      - {eval_time: 5m, alertname: SeachangeBackupLoss, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeBackupLoss
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 reports a loss of backed-up entries"
+              runbook: "docs/runbooks/failing-backup.md#losses"
+      - {eval_time: 5m, alertname: SeachangeTieringFailing, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeTieringFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 cannot use the bucket of tiered storage"
+              runbook: "docs/guides/tiered-storage.md#failures"
+      - {eval_time: 5m, alertname: SeachangeTieringDamaged, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeTieringDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 found missing or damaged offloaded objects"
+              runbook: "docs/guides/tiered-storage.md#failures"
+
   - name: one node is isolated from a healthy cluster
     interval: 15s
     input_series:
