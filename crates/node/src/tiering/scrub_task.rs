@@ -73,12 +73,14 @@ impl Scrubber<'_> {
                 status.scrub_jobs[1].cancel();
             }
             // A segment can be stored and retired between two rounds.
-let state = self.watch.state.tiering();
-if let Some(Scrub { stored, .. }) = &mut scrub && !Arc::ptr_eq(&seen, &state.offloaded) {
-stored.extend(state.stored().map(|segment| segment.upload));
-seen = state.offloaded.clone();
-}
-let is_reported = !self.is_copy && status.reported.lock().is_some();
+            let state = self.watch.state.tiering();
+            if let Some(Scrub { stored, .. }) = &mut scrub
+                && !Arc::ptr_eq(&seen, &state.offloaded)
+            {
+                stored.extend(state.stored().map(|segment| segment.upload));
+                seen = state.offloaded.clone();
+            }
+            let is_reported = !self.is_copy && status.reported.lock().is_some();
             let is_due = is_reported || due_at <= Some(self.watch.now()) || self.job().pending().is_some();
             // Until the probe succeeds, the bucket may be the wrong one, and only an operator's request writes to it.
             let is_known = status.is_probed.load(Ordering::Acquire) || self.job().pending().is_some();

@@ -116,7 +116,11 @@ impl Copier {
         is_resumed: bool,
         copies: Option<&Bucket>,
     ) -> Result<bool, Error> {
-        if is_resumed && self.target.get(block).await.is_ok() {
+        // The key file may have changed since the earlier run.
+        if is_resumed
+            && self.target.get(block).await.is_ok()
+            && self.target.store.has_current_key(&self.target.key(block)).await == Ok(true)
+        {
             return Ok(true);
         }
         let file = ClosedSegment::of_upload(self.disk.clone(), streams, block.segment());

@@ -101,12 +101,8 @@ impl Uploader {
             .await?;
 
         // This object comes last, because no later attempt can use it.
-        let mut unshared_bytes: u64 = header
-            .streams
-            .values()
-            .filter_map(|it| it.segments.last())
-            .map(|it| it.bytes)
-            .sum();
+        let last_segments = header.streams.values().filter_map(|it| it.segments.last());
+        let mut unshared_bytes: u64 = last_segments.map(|it| it.bytes).sum();
         if let Some((file, bytes)) = rows {
             self.upload_file(&name.key(history), file, bytes).await?;
             unshared_bytes += bytes;

@@ -190,8 +190,8 @@ async fn cache_evicts_least_recently_used_block() {
     assert_eq!(cache.bytes(), 20);
 }
 
-#[test]
-fn only_pinned_segments_outlast_eviction() {
+#[tokio::test]
+async fn only_pinned_segments_outlast_eviction() {
     let Tiered {
         disk,
         mut streams,
@@ -216,8 +216,8 @@ fn only_pinned_segments_outlast_eviction() {
     assert_eq!(existing(), [false; 3]);
 }
 
-#[test]
-fn placeholder_reports_its_range() {
+#[tokio::test]
+async fn placeholder_reports_its_range() {
     let Tiered { disk, offloaded, .. } = Tiered::new();
     let (lost, files) = (&offloaded[STREAM][1], disk.environment().disk);
     let path = crate::streams::segment_path(Path::new(DIRECTORY), STREAM, lost.base);

@@ -169,21 +169,28 @@ impl BackupFlags {
             (Some(reason), None) => warn_unchecked(reason),
             (None, _) => {}
         }
-        let is_unknown = |node: &u64| !plan.survivor.names.contains_key(node) && !plan.destroyed.contains_key(node);
-        let joined: Vec<&str> = survivor
-            .names
-            .iter()
-            .filter(|(node, _)| is_unknown(node))
-            .map(|(_, name)| name.as_str())
-            .collect();
-        if has_changed && !joined.is_empty() {
-            let what = format!(
-                "those entries add members that the plan does not account for: {}",
-                joined.join(", ")
-            );
-            return Err(CliError::failed(what, "Collect and plan again.").into());
+        if has_changed {
+            require_known_members(plan, &survivor)?;
         }
         (plan.committed, plan.survivor) = (plan.committed.max(survivor.committed), survivor);
         Ok(())
     }
+}
+
+fn require_known_members(plan: &Plan, survivor: &Survivor) -> anyhow::Result<()> {
+    let is_unknown = |node: &u64| !plan.survivor.names.contains_key(node) && !plan.destroyed.contains_key(node);
+    let joined: Vec<&str> = survivor
+        .names
+        .iter()
+        .filter(|(node, _)| is_unknown(node))
+        .map(|(_, name)| name.as_str())
+        .collect();
+    if !joined.is_empty() {
+        let what = format!(
+            "those entries add members that the plan does not account for: {}",
+            joined.join(", ")
+        );
+        return Err(CliError::failed(what, "Collect and plan again.").into());
+    }
+    Ok(())
 }
