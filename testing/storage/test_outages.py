@@ -76,14 +76,6 @@ class Outages(BackupCase):
         self.assertEqual(set(uploaded().values()), {1})
         self.verify()
 
-    def test_failing_snapshots_are_reported(self):
-        self.fill()
-        self.bucket.fault = lambda method, path: 413 if method == "PUT" and "/segments/" in path else None
-        self.clock.advance(3 * 24 * 60)
-        self.start()
-        self.produce(1)
-        self.await_finding("backup_snapshot_overdue")
-
     def test_cut_downloads_continue(self):
         self.fill()
         self.bucket.fault = lambda method, path: None if "list-type" in path else CUT

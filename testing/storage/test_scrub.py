@@ -97,3 +97,15 @@ class Scrub(BackupCase):
         self.await_eviction()
         path.write_bytes(content)
         self.admin("backup", "scrub")
+
+    def test_failing_snapshots_are_reported(self):
+        self.start()
+        self.await_backup()
+        self.create_topic()
+        self.produce(1)
+        (stream,) = self.node.files("streams/*-t.0")
+        # A file in place of the stream's directory fails only the uploads of its segments.
+        (self.objects("segments")[0] / stream.name).touch()
+        self.clock.advance(3 * 24 * 60)
+        self.produce(1)
+        self.await_finding("backup_snapshot_overdue")
