@@ -28,7 +28,7 @@ pub struct BackupStatus {
     pub gap_age_ms: Option<u64>,
     /// The last error of the task that has been failing for the longest time.
     pub error: Option<String>,
-    /// That time.
+    /// The time for which that task has been failing.
     pub failing_ms: Option<u64>,
     /// The number of times that this node has left out entries since it started.
     pub gaps: u64,

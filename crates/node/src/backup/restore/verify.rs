@@ -47,7 +47,7 @@ struct Verifier<'a> {
     segments: BTreeMap<SegmentName, Option<String>>,
     /// The uploads of tiered storage that have begun.
     uploads: BTreeMap<Index, Arc<Segment>>,
-    /// Those of them that are stored at some restorable entry.
+    /// The uploads that are stored at some restorable entry.
     stored: BTreeSet<Index>,
 }
 

@@ -133,7 +133,7 @@ impl Uploader {
         }
     }
 
-    /// Handles a destination without a snapshot. The note disappears by itself if a share is mounted over the new backup.
+    /// Handles a destination without a snapshot. The note disappears automatically if a share is mounted over the new backup.
     pub(super) async fn report_if_vanished(
         &self,
         history: History,
