@@ -197,9 +197,14 @@ class ChartTest(unittest.TestCase):
         for workload in workloads({"settings": settings}):
             self.assertEqual({key: environment(workload).get(f"SEACHANGE_{key.upper()}") for key in settings}, settings)
 
+    def test_default_nodes_can_be_drained(self) -> None:
+        (nodes,) = [workload for workload in workloads({}) if workload["kind"] == "StatefulSet"]
+        self.assertNotIn("emptyDir", str(nodes))
+        self.assertIn({"name": "data", "mountPath": "/tmp", "subPath": "tmp"}, container(nodes)["volumeMounts"])
+
     def test_temporary_volume_is_configurable(self) -> None:
         claim = {"persistentVolumeClaim": {"claimName": "scratch"}}
-        cases = [({}, {"emptyDir": {}}), ({"sizeLimit": "2Gi"}, {"emptyDir": {"sizeLimit": "2Gi"}})]
+        cases = [({"sizeLimit": "2Gi"}, {"emptyDir": {"sizeLimit": "2Gi"}})]
         for values, source in [*cases, ({"source": claim}, claim)]:
             for workload in workloads({"temporaryVolume": values}):
                 self.assertEqual(volume(workload, environment(workload)["TMPDIR"]), {"name": "seachange-tmp", **source})

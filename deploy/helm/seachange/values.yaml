@@ -121,10 +121,10 @@ persistence:
   # cluster's volumes untouched.
   claimPrefix: data
 
-# The volume at /tmp (TMPDIR), for `backup verify`, `replay`, imports and dry runs. By default, it is an emptyDir, except
-# that a dry run gets an ephemeral volume with the size and the storage class under `persistence`.
+# The volume at /tmp (TMPDIR), for `backup verify`, `replay`, imports and dry runs. By default, a node uses a directory on
+# its data volume, a restore an emptyDir, and a dry run an ephemeral volume with the size and class under `persistence`.
 temporaryVolume:
-  # Size limit of the emptyDir. Kubernetes evicts a pod that exceeds it.
+  # Use an emptyDir with this size limit. Kubernetes evicts a pod that exceeds it.
   sizeLimit: ""
   # A volume source to use instead, such as `ephemeral: {volumeClaimTemplate: ...}`.
   source: {}

@@ -90,6 +90,12 @@ client-facing-tls: {{ .Values.tls.clientFacingSecretName | quote }}
 {{- end }}
 {{- end }}
 
+{{/* Is not empty if a node's /tmp is on its data volume. With an emptyDir, `kubectl drain` would need another flag. */}}
+{{- define "seachange.sharesTemporaryVolume" -}}
+{{- $volume := .Values.temporaryVolume | default dict }}
+{{- if and (include "seachange.temporaryMount" .) (not $volume.source) (not $volume.sizeLimit) }}true{{ end }}
+{{- end }}
+
 {{- define "seachange.temporaryVolume" -}}
 {{- $volume := .Values.temporaryVolume | default dict }}
 {{- if include "seachange.temporaryMount" . -}}

@@ -85,13 +85,21 @@ spec:
           volumeMounts:
             - name: {{ include "seachange.claimPrefix" . }}
               mountPath: /var/lib/seachange
+            {{- if include "seachange.sharesTemporaryVolume" . }}
+            - name: {{ include "seachange.claimPrefix" . }}
+              mountPath: /tmp
+              subPath: tmp
+            {{- else }}
             {{- include "seachange.temporaryMount" . | nindent 12 }}
+            {{- end }}
             {{- include "seachange.secretMounts" $secrets | trim | nindent 12 }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        {{- if not (include "seachange.sharesTemporaryVolume" .) }}
         {{- include "seachange.temporaryVolume" . | nindent 8 }}
+        {{- end }}
         {{- include "seachange.secretVolumes" $secrets | trim | nindent 8 }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
