@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use environment::objects::ObjectStore;
 
-pub use bucket::Retry;
+pub use bucket::{Retry, is_denial};
 pub use encryption::generate_key;
 pub use error::Error;
 pub use location::Location;

@@ -64,6 +64,15 @@ impl Location {
         })
     }
 
+    /// Returns the path, unless the location is a bucket.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        match &self.target {
+            Target::Directory(path) => Some(path),
+            Target::Bucket(_) => None,
+        }
+    }
+
     fn bucket(provider: Provider, url: &Url) -> Result<Location, Error> {
         let parameters = parameters(provider, url)?;
         let name = url.host_str().unwrap_or_default();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
@@ -13,10 +14,10 @@ use super::settings::{Credentials, Settings};
 use crate::Error;
 use crate::location::{BucketAddress, Provider};
 
-/// A store whose parts are numbered by the caller, so that a part can be sent again.
-pub(super) trait Store: ObjectStore + MultipartStore {}
+/// A store in which the caller can repeat a single part of an upload, or a single page of a listing.
+pub(super) trait Store: ObjectStore + MultipartStore + PaginatedListStore {}
 
-impl<T: ObjectStore + MultipartStore> Store for T {}
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Store for T {}
 
 pub(super) type Client = Arc<dyn Store>;
 

@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use environment::objects::{Download, ObjectError, ObjectStore, Operation, Upload};
-use futures::TryStreamExt;
+use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
 
+pub use request::is_denial;
 pub use retry::Retry;
 
 use crate::location::BucketAddress;
@@ -88,34 +89,31 @@ impl Bucket {
     /// Returns the size of each object below `directory` whose key is greater than `after`.
     async fn objects(&self, directory: &str, after: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
         let start = key::prefix(directory)?;
-        let (path, client) = (self.path(&start)?, self.client().await?);
-        let (mut found, mut is_ordered, mut attempts) = (BTreeMap::<String, u64>::new(), true, self.retry.of_request());
+        let (prefix, client) = (format!("{}{start}", self.prefix), self.client().await?);
+        let prefix = Some(prefix.as_str()).filter(|prefix| !prefix.is_empty());
+        let mut options = PaginatedListOptions {
+            offset: safe_offset(&start, after).map(|offset| format!("{}{offset}", self.prefix)),
+            ..PaginatedListOptions::default()
+        };
+        let mut found = BTreeMap::new();
         loop {
-            // An interrupted listing continues after its last key, unless the server lists in another order.
-            let reached = found
-                .keys()
-                .next_back()
-                .filter(|_| is_ordered)
-                .map_or(after, String::as_str);
-            let mut objects = match safe_offset(&start, reached) {
-                Some(offset) => client.list_with_offset(Some(&path), &self.path(offset)?),
-                None => client.list(Some(&path)),
+            let attempts = match options.page_token {
+                None => self.retry.of_request(),
+                Some(_) => self.retry.of_transfer(),
             };
-            let failure = loop {
-                let object = match send(RESPONSE_TIMEOUT, objects.try_next()).await {
-                    Ok(Some(object)) => object,
-                    Ok(None) => return Ok(found),
-                    Err(failure) => break failure,
-                };
+            let page = attempts
+                .run(|| send(RESPONSE_TIMEOUT, client.list_paginated(prefix, options.clone())))
+                .await?;
+            for object in page.result.objects {
                 let key = object.location.as_ref().strip_prefix(&self.prefix);
-                if let Some(key) = key.filter(|key| key.starts_with(&start) && *key > after)
-                    && found.insert(key.to_owned(), object.size).is_none()
-                {
-                    is_ordered &= found.keys().next_back().is_some_and(|last| last == key);
-                    attempts = self.retry.of_transfer();
+                if let Some(key) = key.filter(|key| key.starts_with(&start) && *key > after) {
+                    found.insert(key.to_owned(), object.size);
                 }
-            };
-            attempts.back_off(failure).await?;
+            }
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            if options.page_token.is_none() {
+                return Ok(found);
+            }
         }
     }
 

@@ -68,15 +68,22 @@ fn unavailable(error: &object_store::Error) -> Failure {
 }
 
 /// The library's error type for responses is private, so their status is taken from its message.
+fn status_in(message: &str) -> Option<u16> {
+    message.split_once("non-2xx status code: ")?.1.get(..3)?.parse().ok()
+}
+
+/// Returns whether the message of an error says that a bucket has rejected the credentials.
+#[must_use]
+pub fn is_denial(message: &str) -> bool {
+    matches!(status_in(message), Some(401 | 403))
+}
+
 fn is_outage(error: &object_store::Error) -> bool {
     let message = error.to_string();
-    let status = message
-        .split_once("non-2xx status code: ")
-        .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
     let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
     // S3 also sends these codes with the statuses 200 and 400.
     let codes = ["InternalError", "SlowDown", "ServiceUnavailable", "RequestTimeout"];
-    matches!(status, Some(408 | 429 | 500 | 502..=599))
+    matches!(status_in(&message), Some(408 | 429 | 500 | 502..=599))
         || codes
             .iter()
             .any(|code| message.contains(&format!("<Code>{code}</Code>")))
@@ -97,6 +104,12 @@ pub(super) fn describe(error: &object_store::Error) -> String {
         if !message.contains(&cause) {
             message = format!("{message}: {cause}");
         }
+    }
+    // The library's own retry settings would contradict the configured period.
+    if let Some((start, rest)) = message.split_once(", max_retries: ")
+        && let Some((_, cause)) = rest.split_once(" - ")
+    {
+        message = format!("{start}: {cause}");
     }
     // After its code and message, an error document may repeat the request's headers, which include session tokens.
     if let Some((start, document)) = message.split_once("<?xml").or(message.split_once("<Error>")) {
