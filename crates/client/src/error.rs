@@ -66,6 +66,13 @@ impl Error {
         self.code().outcome_unknown()
     }
 
+    /// Returns whether a read has reached events whose loss an operator accepted in a restore.
+    #[must_use]
+    pub fn is_events_lost(&self) -> bool {
+        // The released `Problem` cannot gain a field for the reason.
+        self.code() == Code::EventsTrimmed && self.to_string().contains("were lost")
+    }
+
     /// Converts the error to a problem, for forwarding to another client.
     #[must_use]
     pub fn to_problem(&self) -> Problem {

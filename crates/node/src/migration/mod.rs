@@ -36,3 +36,16 @@ pub(crate) enum Error {
     #[error("{0}")]
     Blocked(String),
 }
+
+impl Error {
+    /// Converts the failure of a read of the source's events.
+    fn of_event_read(error: client::Error) -> Error {
+        if !error.is_events_lost() {
+            return Error::Remote(error);
+        }
+        Error::Blocked(format!(
+            "a stream can only be copied without gaps, so the source must be trimmed up to the end of a lost range, with \
+             `seachange stream trim` or Kafka's DeleteRecords; export the earlier events first. The source reports: {error}"
+        ))
+    }
+}

@@ -310,9 +310,7 @@ pub fn explain(error: client::Error) -> CliError {
         (_, Code::UnknownCommand | Code::UnknownTable | Code::UnknownQuery | Code::UnknownStream) => {
             "`seachange app show APP` lists the commands, queries, tables and streams."
         }
-        (_, Code::EventsTrimmed) if error.to_string().contains("were lost") => {
-            "Use --from, or `seachange consumer reset`."
-        }
+        (_, Code::EventsTrimmed) if error.is_events_lost() => "Use --from, or `seachange consumer reset`.",
         (_, Code::EventsTrimmed) => {
             "`seachange stream list` shows the first offset of each stream, and tail starts there if you omit \
                  --from. To resume a consumer, run: seachange consumer reset STREAM NAME --to start"

@@ -65,11 +65,15 @@ impl PartitionReader<'_> {
     }
 
     /// Returns the first records in `offsets` that fit in a page of at most `limit` records. Transaction markers and
-    /// aborted records are omitted.
+    /// aborted records are omitted. The page ends before a lost range.
     pub async fn first(&self, offsets: Range<Offset>, limit: usize) -> Result<Page, PartitionError> {
         let (mut page, end) = (Page::at(offsets.start, limit), offsets.end);
         while page.offsets.end < end && page.has_space() {
-            match self.fetch(page.offsets.end).await? {
+            let fetched = match self.fetch(page.offsets.end).await {
+                Err(PartitionError::Read(ReadError::EventsLost { .. })) if !page.offsets.is_empty() => break,
+                fetched => fetched?,
+            };
+            match fetched {
                 None => page.offsets.end = end,
                 Some(Fetched::Records(records)) => {
                     for (offset, record) in records {
@@ -94,13 +98,20 @@ impl PartitionReader<'_> {
     /// Returns the last records in `offsets` that fit in a page of at most `limit` records.
     ///
     /// A partition can only be read forward, so this reads consecutive windows from the end of the range. The window
-    /// grows to cross the gaps of a compacted partition, and shrinks if its records do not fit in a page.
-    pub async fn last(&self, offsets: Range<Offset>, limit: usize) -> Result<Page, PartitionError> {
+    /// grows to cross the gaps of a compacted partition, and shrinks if its records do not fit in a page. The page
+    /// starts after a lost range.
+    pub async fn last(&self, mut offsets: Range<Offset>, limit: usize) -> Result<Page, PartitionError> {
         let (mut page, mut width) = (Page::at(offsets.end, limit), limit as u64);
         while page.offsets.start > offsets.start && page.has_space() {
             let end = page.offsets.start;
             let start = Offset(end.0.saturating_sub(width)).max(offsets.start);
-            let window = self.first(start..end, limit).await?;
+            let window = match self.first(start..end, limit).await {
+                Err(PartitionError::Read(ReadError::EventsLost { next, .. })) if next.min(end) < offsets.end => {
+                    offsets.start = next;
+                    continue;
+                }
+                window => window?,
+            };
             if window.offsets.end < end {
                 // The first record always fits in a page, so this window had at least two offsets.
                 width = (end.0 - start.0) / 2;

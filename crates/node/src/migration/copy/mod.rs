@@ -447,6 +447,6 @@ fn describe_error(error: client::Error) -> Error {
                  one; rows that were deleted at the source in the meantime remain in this cluster, and `migrate \
                  compare` lists them"
         )),
-        _ => Error::Remote(error),
+        _ => Error::of_event_read(error),
     }
 }

@@ -186,7 +186,10 @@ impl TopicCopier {
 
 /// Requests a page, and verifies its batches. An invalid batch must not reach the log, because no node could store it.
 async fn read_page(source: &Admin, request: &TopicPageRequest) -> Result<TopicPage, Error> {
-    let bytes = source.topic_page(request.to_bytes().into()).await?;
+    let bytes = source
+        .topic_page(request.to_bytes().into())
+        .await
+        .map_err(Error::of_event_read)?;
     let page = TopicPage::from_bytes(&bytes);
     let page =
         page.map_err(|error| Error::Blocked(format!("cannot decode the topics that the source sent: {error}")))?;

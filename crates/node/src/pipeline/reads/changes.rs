@@ -28,7 +28,9 @@ impl Reader {
             ChangesFrom::Entry(index) => self.first_offset_of(&stream, table, index)?,
         };
         let page = match self.streams.read(&stream, from, wanted.bytes_max) {
-            Err(store::streams::Error::Trimmed { .. }) => return Err(trimmed(table)),
+            Err(store::streams::Error::Trimmed { .. } | store::streams::Error::Lost { .. }) => {
+                return Err(trimmed(table));
+            }
             page => self.map_stream_result(&stream, page)?,
         };
         let Some(page) = page else {
