@@ -3,6 +3,7 @@
 import json
 
 from backup_case import BackupCase, flip
+from faulty_bucket import FaultyBucket
 
 
 class Recovery(BackupCase):
@@ -67,6 +68,16 @@ class Recovery(BackupCase):
         self.start()
         self.check_records(self.node, 0, 1000)
         self.assertGreater(len(self.node.files("streams/*-t.0/*.segment")), 14)
+
+    def test_only_outages_permit_unchecked_recovery(self):
+        self.lose_majority(self.others[1])
+        bucket = FaultyBucket(self.workspace)
+        for status, code in ((403, 1), (503, 0)):
+            bucket.fault = lambda method, path, status=status: status
+            self.recover(f"--backup-url={bucket.url}", code=code)
+        self.start()
+        self.check_records(self.node, 0, 300)
+        self.await_finding("backup_loss")
 
     def test_damaged_page_needs_acceptance(self):
         self.lose_majority(self.others[1])

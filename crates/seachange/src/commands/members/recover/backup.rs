@@ -15,13 +15,14 @@ use crate::commands::backup::source::{AccessFlags, retry_for};
 
 /// The time for which an outage of the destination may delay a recovery.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
+const URL_VARIABLE: &str = "SEACHANGE_BACKUP_URL";
 
 /// Flags that give a recovery access to the continuous backup.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Continuous backups")]
 pub struct BackupFlags {
     /// Destination of the cluster's backup, whose newer entries are added to the survivor; the plan records it
-    #[arg(long, env = "SEACHANGE_BACKUP_URL", value_name = "URL")]
+    #[arg(long, env = URL_VARIABLE, value_name = "URL")]
     pub backup_url: Option<String>,
     #[command(flatten)]
     pub access: AccessFlags,
@@ -154,18 +155,11 @@ impl BackupFlags {
                 let what =
                     format!("the backup ends at entry {end}, but the survivor cannot get all its entries: {reason}");
                 if !accepts_loss {
-                    let again = if has_changed {
-                        " Collect and plan again before you repeat this command."
-                    } else {
-                        ""
-                    };
-                    let remedy = format!(
-                        "Fix the cause, or use `seachange restore` instead. To recover without them, pass --accept-backup-loss.{again}"
-                    );
-                    return Err(CliError::failed(what, remedy).with_code("backup_is_newer").into());
+                    return Err(newer_backup(what, has_changed).into());
                 }
                 output::progress(format!("warning: {what}"));
             }
+            (Some(reason), None) if !accepts_loss => check_access(url, &reason)?,
             (Some(reason), None) => warn_unchecked(reason),
             (None, _) => {}
         }
@@ -175,6 +169,30 @@ impl BackupFlags {
         (plan.committed, plan.survivor) = (plan.committed.max(survivor.committed), survivor);
         Ok(())
     }
+}
+
+fn newer_backup(what: String, has_changed: bool) -> CliError {
+    let again = if has_changed {
+        " Collect and plan again before you repeat this command."
+    } else {
+        ""
+    };
+    let remedy = format!(
+        "Fix the cause, or use `seachange restore` instead. To recover without them, pass --accept-backup-loss.{again}"
+    );
+    CliError::failed(what, remedy).with_code("backup_is_newer")
+}
+
+/// Fails if the backup was not compared because of wrong credentials, which the operator can correct. Otherwise, warns.
+fn check_access(url: &str, reason: &str) -> Result<(), CliError> {
+    // A script for an earlier release may have the node's variable in its environment, and must keep working.
+    let is_inherited = std::env::var(URL_VARIABLE).is_ok_and(|inherited| inherited == url);
+    if objects::is_denial(reason) && !is_inherited {
+        let remedy = "Correct the credentials. To recover without the backup, pass --accept-backup-loss.";
+        return Err(CliError::failed(format!("cannot read the backup: {reason}"), remedy).with_code("unreadable"));
+    }
+    warn_unchecked(reason);
+    Ok(())
 }
 
 fn require_known_members(plan: &Plan, survivor: &Survivor) -> anyhow::Result<()> {
