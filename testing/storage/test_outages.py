@@ -90,11 +90,39 @@ class Outages(BackupCase):
         self.check_restore()
         self.assertEqual(set(collections.Counter(self.bucket.paths("GET", "-t.0/")).values()), {1})
 
+    def test_listing_repeats_only_failed_page(self):
+        self.fill_without_backup(0)
+        for _ in range(11):
+            self.produce(6100)
+        self.start("--backup-scrub-bytes=0")
+        self.await_backup()
+        self.node.kill()
+        self.bucket.requests.clear()
+        failures = itertools.count()
+        self.bucket.fault = lambda method, path: 503 if "continuation-token" in path and next(failures) < 10 else None
+        self.restore()
+        self.assertEqual(len(self.bucket.paths("GET", "segments%2F")), 2)
+
     def test_wrong_credentials_are_not_retried(self):
         self.backup_url = self.bucket.url
         self.workspace.environment["AWS_SECRET_ACCESS_KEY"] = "wrong"
         self.restore(code=1)
         self.assertEqual(len(self.bucket.requests), 1)
+
+    def test_snapshot_reports_progress_and_denial(self):
+        self.fill()
+        self.start()
+        uploads, released = itertools.count(), threading.Event()
+        self.addCleanup(released.set)
+
+        def deny_later_segments(method, path):
+            return 403 if method == "PUT" and "-t.0/" in path and next(uploads) and released.wait() else None
+
+        self.bucket.fault = deny_later_segments
+        self.node.call("POST", "/v1/backup/snapshot")
+        self.node.until("the progress", lambda: self.node.call("GET", "/v1/backup/jobs")["uploaded_bytes"])
+        released.set()
+        self.admin("backup", "snapshot", code=1)
 
     def test_hung_bucket_spares_local_partitions(self):
         self.tier_url = self.bucket.url

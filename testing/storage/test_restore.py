@@ -35,6 +35,9 @@ class Restore(BackupCase):
         self.check_records(self.new, lost["last"] + 1, self.count)
         with self.assertRaisesRegex(Rejected, "events_lost"):
             self.check_records(self.new, lost["last"], self.count)
+        for query, offset in ((f"from={lost['first'] - 1}", lost["first"] - 1), ("last=true", lost["last"] + 1)):
+            page = self.new.call("GET", f"/v1/topics/t/partitions/0/records?limit=1000&{query}")
+            self.assertEqual(page["records"][0]["offset"], offset)
         consumer = ["kcat", "-C", "-e", "-b", self.kafka[self.new], "-t", "t", "-o", str(lost["first"])]
         self.assertIn(b"Invalid message", subprocess.run(consumer, capture_output=True, timeout=60).stderr)
         self.new.verify()
@@ -84,6 +87,69 @@ class Restore(BackupCase):
         flip(self.offloaded()[2])
         self.check_accepted_loss()
 
+    def lose_segment(self):
+        self.fill()
+        self.expire_first_snapshot()
+        segment = self.objects("segments/*-t.0/*")[2]
+        flip(segment)
+        self.assertNotIn("continuing", self.restore(code=1))
+        return segment
+
+    def test_acceptance_keeps_finished_work(self):
+        self.lose_segment()
+        self.assertIn("continuing", self.restore(code=1))
+
+    def test_returned_segment_replaces_placeholder(self):
+        flip(self.lose_segment())
+        self.check_restore("--accept-lost-events")
+
+    def test_migration_explains_lost_range(self):
+        self.lose_segment()
+        self.check_accepted_loss()
+        target = self.add_node("target")
+        self.start(node=target)
+        self.cli("migrate", "start", f"--from={self.new.http}", "--topics", "--follow", f"--at={target.http}")
+        target.until("the advice", lambda: b"DeleteRecords" in target.request("GET", "/v1/migrations"))
+
+    def test_damaged_work_is_repeated(self):
+        self.fill()
+        page = self.objects("log/*")[-1]
+        flip(page)
+        self.restore(code=1)
+        flip(page)
+        flip(max(self.new.files("streams/*-t.0/*.segment")))
+        self.check_restore()
+
+    def test_absent_source_is_not_lost(self):
+        self.fill(*TIERED)
+        self.expire_first_snapshot()
+        flags = "--accept-lost-events", f"--source-tiering-url={self.tier_url}-unmounted"
+        self.assertIn("does not exist", self.restore(*flags, code=1))
+        self.check_restore()
+
+    def test_bucket_completes_directory_backup(self):
+        self.fill(*TIERED)
+        self.start()
+        copy = self.workspace.directory / "copy"
+        self.admin("backup", f"--to={copy}")
+        self.node.kill()
+        flip(min(copy.glob("tiered/*/*-t.0/*")))
+        self.offloaded()[1].unlink()
+        self.cli("restore", f"--from={copy}", f"--data={self.new.data}", f"--source-tiering-url={self.tier_url}")
+        self.start(node=self.new)
+        self.check_records(self.new, 0, self.count)
+
+    def test_resumed_copies_get_current_key(self):
+        self.fill(*TIERED)
+        self.expire_first_snapshot()
+        originals, key = self.offloaded(), self.workspace.directory / "key"
+        flip(originals[2])
+        self.restore(code=1)
+        flip(originals[2])
+        self.cli("backup", "key", f"--out={key}")
+        self.restore(f"--tiering-key-file={key}")
+        self.assertEqual({path.read_bytes()[:4] for path in self.offloaded() if path not in originals}, {b"age-"})
+
     def test_undecryptable_object_is_not_lost(self):
         self.fill(*TIERED)
         self.expire_first_snapshot()
@@ -103,6 +169,7 @@ class Restore(BackupCase):
         before = set(self.workspace.directory.rglob("*"))
         planned = self.restore("--dry-run")
         self.assertEqual(set(self.workspace.directory.rglob("*")), before)
+        self.restore("--dry-run", f"--tiering-url={self.offloaded()[0].as_uri()}/tier", code=1)
         self.assertEqual(planned["digest"], self.restore()["digest"])
 
     def test_copies_replace_the_tiering_bucket(self):

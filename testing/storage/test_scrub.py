@@ -54,6 +54,13 @@ class Scrub(BackupCase):
         oldest = self.node.until("the range", lambda: self.node.status()["backup"]["oldest_index"])
         self.assertEqual(oldest, int(second.name[:20]))
 
+    def test_gap_ends_with_its_cause(self):
+        self.fill()
+        for code in (1, 0):
+            flip(self.objects("snapshots/*")[0])
+            self.admin("backup", "scrub", code=code)
+        self.assertNotIn("backup_gap", self.findings())
+
     def test_retention_keeps_the_good_base(self):
         self.fill("--backup-scrub-bytes=0")
         self.next_snapshot()
@@ -93,6 +100,10 @@ class Scrub(BackupCase):
         path.unlink()
         self.clock.advance(2)
         self.await_finding("tiering_damaged")
+        self.await_backup()
+        self.admin("backup", "scrub", code=1)
+        self.assertIsNone(self.node.status()["backup"]["oldest_index"])
+        self.assertIn("--accept-lost-events", self.cli("status", f"--at={self.node.http}").stdout)
         self.produce(200)
         self.await_eviction()
         path.write_bytes(content)

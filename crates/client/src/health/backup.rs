@@ -49,7 +49,7 @@ pub(super) fn findings(overview: &ClusterOverview) -> Vec<HealthFinding> {
     if let Some(age_ms) = backup.gap_age_ms.filter(|age_ms| *age_ms < GAP_REPORTED_MS) {
         let ago = duration(age_ms / 1000);
         let cause = format!(
-            "the backup to {destination} has a gap: {ago} ago, entries were purged before their upload, or objects were lost"
+            "the backup to {destination} has a gap: {ago} ago, entries were purged before their upload, or objects or their key were lost"
         );
         findings.push(HealthFinding::new(HealthCode::BackupGap, cause));
     }

@@ -70,5 +70,6 @@ fn jobs(api: &Api, request: Option<BackupJob>) -> Result<Json<BackupJobs>, ApiEr
     [response.snapshot, response.scrub, response.accept_loss] =
         [BackupJob::Snapshot, BackupJob::Scrub, BackupJob::AcceptLoss].map(|job| jobs.pending.contains(&job));
     (response.runner, response.error) = (format!("{}-{}", status.term, jobs.started), jobs.error);
+    (response.uploaded_bytes, response.total_bytes) = jobs.upload.unzip();
     Ok(Json(response))
 }

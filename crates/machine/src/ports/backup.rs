@@ -56,6 +56,8 @@ pub struct BackupJobs {
     /// The time at which the node started. Requests do not survive a restart.
     pub started: TimeMs,
     pub pending: Vec<BackupJob>,
+    /// The finished and the total bytes of the running snapshot upload.
+    pub upload: Option<(u64, u64)>,
     /// The last error of a failing task.
     pub error: Option<String>,
 }

@@ -69,7 +69,7 @@ impl Handle {
     pub(super) fn backup_status(&self) -> Option<BackupStatus> {
         let progress = self.backup.as_ref().filter(|_| !self.is_paused())?;
         let mut status = progress.status(self.metrics.clock.now(), self.applied_state.time());
-        // The states before the trim of a lost offloaded object are incomplete. Until that trim, `tiering_damaged` reports it.
+        // The states before the trim of a lost offloaded object are incomplete. Until that trim, the newest state is too.
         if status.oldest.is_some() {
             let (tiering, findings) = (self.applied_state.tiering(), self.tier.status().findings.lock());
             for retired in findings
@@ -81,9 +81,10 @@ impl Handle {
                 status.damaged_objects += 1;
             }
         }
+        let lacks_events = !self.tier.damaged_blocks().is_empty();
         status
             .oldest
-            .take_if(|(oldest, _)| status.restorable.is_none_or(|(newest, _)| newest < *oldest));
+            .take_if(|(oldest, _)| lacks_events || status.restorable.is_none_or(|(newest, _)| newest < *oldest));
         Some(status)
     }
 
@@ -106,6 +107,7 @@ impl Handle {
         requested().for_each(|(_, job)| job.request());
         Some(BackupJobs {
             started: self.tier.started(),
+            upload: self.backup.as_ref().and_then(|it| it.upload()),
             pending: jobs
                 .iter()
                 .filter_map(|(kind, job)| job.pending().map(|_| *kind))

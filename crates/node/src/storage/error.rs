@@ -43,6 +43,17 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Returns whether the files of the state or the streams have wrong contents.
+    pub(crate) fn is_damage(&self) -> bool {
+        use store::streams::Error::{Damaged, Format, Short};
+        matches!(
+            self,
+            StorageError::Streams(Damaged { .. } | Format(_) | Short { .. })
+                | StorageError::Backend(store::state::Error::Damaged { .. })
+                | StorageError::State(_)
+        )
+    }
+
     pub(crate) fn file(path: &Path, error: io::Error) -> StorageError {
         let path = path.to_owned();
         StorageError::File { path, error }

@@ -22,7 +22,9 @@ const CONCURRENT_BLOCKS: usize = 8;
 /// the id of its cluster.
 #[derive(Clone)]
 pub struct Transfer {
-    /// The old cluster's bucket, or a directory backup. It is only read.
+    /// The directory backup that is being restored, which has copies under the old cluster's keys.
+    pub directory: Option<Arc<dyn ObjectStore>>,
+    /// The old cluster's bucket. It is only read.
     pub source: Arc<dyn ObjectStore>,
     pub target: Arc<dyn ObjectStore>,
     /// Whether the target is only listed.
@@ -49,10 +51,13 @@ impl Copier {
         old: ClusterId,
         new: ClusterId,
     ) -> Copier {
+        let directory = transfer.directory.as_ref().map(|it| Bucket::new(environment, it, old));
         Copier {
             disk: environment.disk.clone(),
             source: Bucket::new(environment, &transfer.source, old),
-            copies: backup.map(|backup| Bucket::of_copies(environment, backup, old)),
+            copies: backup
+                .map(|backup| Bucket::of_copies(environment, backup, old))
+                .or(directory),
             target: Bucket::new(environment, &transfer.target, new),
             is_dry_run: transfer.is_dry_run,
             done: BTreeSet::new(),

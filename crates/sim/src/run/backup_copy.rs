@@ -43,6 +43,7 @@ impl Run {
         BackupCopy {
             bucket: Bucket::new(&environment, objects.client(OPERATOR, &environment)),
             transfer: Transfer {
+                directory: None,
                 source: store.clone(),
                 target: store,
                 is_dry_run: false,

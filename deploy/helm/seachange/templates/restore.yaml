@@ -51,7 +51,7 @@ spec:
             {{- end }}
             {{- range $key, $value := pick $restore "cluster" "epoch" "toTime" "sourceTieringUrl" }}
             {{- if $value }}
-            - {{ printf "--%s=%s" (kebabcase $key) $value | quote }}
+            - {{ printf "--%s=%v" (kebabcase $key) $value | quote }}
             {{- end }}
             {{- end }}
             {{- range $key, $value := pick $restore "toIndex" "beforeChange" "retrySeconds" }}

@@ -27,7 +27,6 @@ struct Journal {
     /// The key of the snapshot.
     snapshot: String,
     placeholders: Vec<LostEvents>,
-
     ignores_digests: bool,
     /// The comparisons of the completed replays, as in [`Reached::digests`].
     digests: (u64, u64),
@@ -52,6 +51,8 @@ pub(super) struct Builder<'a> {
     open_backend: OpenBackend<'a>,
     request: &'a Request<'a>,
     journal: Option<Journal>,
+    /// Whether the journal is that of an earlier run.
+    is_resumed: bool,
     lost_segments: BTreeSet<u128>,
     pub events: Events<'a>,
 }
@@ -79,13 +80,14 @@ impl<'a> Builder<'a> {
             .disk
             .read_whole(&journal_path(request), JOURNAL_BYTES_MAX)
             .ok();
-        // The operator may have put a lost segment back.
-        let is_valid = |it: &Journal| it.placeholders.is_empty() && !it.ignores_digests;
-        let journal = saved.and_then(|bytes| notes::decode(&bytes)).filter(is_valid);
+        let journal = saved
+            .and_then(|bytes| notes::decode::<Journal>(&bytes))
+            .filter(|it| !it.ignores_digests);
         Ok(Builder {
             bucket,
             open_backend,
             request,
+            is_resumed: journal.is_some(),
             journal,
             lost_segments: BTreeSet::new(),
             events,
@@ -96,8 +98,18 @@ impl<'a> Builder<'a> {
         (self.request.options.on_event)(RestoreEvent::Notice(text));
     }
 
+    fn downloads(&self) -> PathBuf {
+        self.request.data.join(RESTORE_STAGING).join("downloads")
+    }
+
+    /// Returns whether an earlier attempt has left any work for `snapshot`.
+    pub fn has_begun(&self, snapshot: SnapshotName) -> bool {
+        let path = self.downloads().join(snapshot.to_string());
+        self.has_loaded(snapshot) || self.bucket.environment().disk.exists(&path).unwrap_or(false)
+    }
+
     /// Returns whether the data directory has a state that was built from `snapshot`.
-    pub fn has_loaded(&self, snapshot: SnapshotName) -> bool {
+    fn has_loaded(&self, snapshot: SnapshotName) -> bool {
         self.journal
             .as_ref()
             .is_some_and(|it| it.snapshot == snapshot.key(self.request.plan.history))
@@ -120,6 +132,57 @@ impl<'a> Builder<'a> {
     }
 
     pub async fn build(&mut self, plan: &Plan) -> Result<Built, RestoreError> {
+        if self.is_resumed && self.has_loaded(plan.snapshot) {
+            if !self.has_found_segment(plan).await? {
+                match self.build_once(plan).await {
+Err(RestoreError::Backup(Error::Storage(error))) if error.is_damage() => self.notify(format!("warning: the files of the interrupted restore are damaged ({error}); loading the snapshot again")),
+built => { self.is_resumed = false; return built; }
+}
+            }
+            self.end_journal()?;
+        }
+        self.build_once(plan).await
+    }
+
+    /// Returns whether the operator has put back a segment for which the journal has a placeholder.
+    async fn has_found_segment(&mut self, plan: &Plan) -> Result<bool, Error> {
+        let Some(placeholders) = self
+            .journal
+            .as_ref()
+            .map(|it| &it.placeholders)
+            .filter(|it| !it.is_empty())
+        else {
+            return Ok(false);
+        };
+        let mut header = self.bucket.header(plan.history, plan.snapshot).await?;
+        for (stream, extent) in &mut header.streams {
+            extent.segments.retain(|segment| {
+                placeholders
+                    .iter()
+                    .any(|it| it.stream == *stream && it.first == segment.base)
+            });
+        }
+        let lost = self
+            .downloader(plan)
+            .await?
+            .segments(&header, &self.downloads())
+            .await?;
+        self.lost_segments.extend(&lost);
+        Ok(lost.len() < placeholders.len())
+    }
+
+    async fn downloader(&self, plan: &Plan) -> Result<Downloader<'a>, Error> {
+        let names = self.bucket.segments(plan.history).await?.into_keys().collect();
+        Ok(Downloader::new(
+            self.bucket,
+            plan.history,
+            plan.snapshot,
+            names,
+            self.request.options.on_event,
+        ))
+    }
+
+    async fn build_once(&mut self, plan: &Plan) -> Result<Built, RestoreError> {
         let later = LaterEntries::read(self.bucket, plan, self.request.ignores_digests).await?;
         let (backend, mut journal) = match self.reopen(plan) {
             Some(reopened) => reopened,
@@ -159,7 +222,9 @@ impl<'a> Builder<'a> {
             .ok()?
             .applied();
         (plan.snapshot.index..=plan.last).contains(&applied).then(|| {
-            self.notify(format!("continuing after entry {applied}, which is already restored"));
+            if self.is_resumed {
+                self.notify(format!("continuing after entry {applied}, which is already restored"));
+            }
             (
                 backend,
                 Journal {
@@ -172,26 +237,12 @@ impl<'a> Builder<'a> {
 
     async fn load(&mut self, plan: &Plan) -> Result<(Arc<dyn Backend>, Journal), Error> {
         let (disk, Request { data, options, .. }) = (&*self.bucket.environment().disk, *self.request);
-        let (downloads, state, streams) = (
-            data.join(RESTORE_STAGING).join("downloads"),
-            data.join("state"),
-            data.join("streams"),
-        );
-        let (names, key) = (
-            self.bucket.segments(plan.history).await?,
-            plan.snapshot.key(plan.history),
-        );
+        let (downloads, state, streams) = (self.downloads(), data.join("state"), data.join("streams"));
+        let (mut downloader, key) = (self.downloader(plan).await?, plan.snapshot.key(plan.history));
         self.end_journal()?;
         if disk.exists(&state)? {
             disk.remove_dir_all(&state)?;
         }
-        let mut downloader = Downloader::new(
-            self.bucket,
-            plan.history,
-            plan.snapshot,
-            names.into_keys().collect(),
-            options.on_event,
-        );
         let (path, reader) = downloader.snapshot(&downloads).await?;
         self.lost_segments
             .extend(downloader.segments(reader.header(), &streams).await?);
@@ -238,7 +289,7 @@ impl<'a> Builder<'a> {
     /// Durably declares that the data directory is no longer a checkpoint of the old cluster.
     pub fn end_journal(&mut self) -> std::io::Result<()> {
         let (disk, path) = (&*self.bucket.environment().disk, journal_path(self.request));
-        self.journal = None;
+        (self.journal, self.is_resumed) = (None, false);
         download::remove(disk, &path)?;
         store::durable::sync_parent(disk, &path)
     }

@@ -90,12 +90,14 @@ fn restore_boxed<'a>(
             ));
         }
         let lost = builder.events.settle(losses).await?;
-        builder.end_journal()?;
         (request.options.on_event)(RestoreEvent::Progress {
             step: "verifying the rows",
             done: 0,
             total: 0,
         });
+        let scanned = refounding::ScannedState::of(backend);
+        // If the rows are unreadable, the next attempt must not continue with them.
+        builder.end_journal()?;
         let catalog = reached.machine.catalog().clone();
         let states = catalog.safeguard_states.iter();
         let lifted_deadlines = states.filter(|(_, state)| state.deadline.is_some()).map(|(id, _)| *id);
@@ -103,7 +105,7 @@ fn restore_boxed<'a>(
         let cluster = builder.events.cluster;
         let restored = refounding::refound(
             environment,
-            backend,
+            scanned?,
             &reached.header,
             data,
             cluster,
@@ -125,7 +127,7 @@ fn restore_boxed<'a>(
 /// Builds the target from the newest snapshot with which no event is lost, or else from the one that loses the fewest.
 async fn build_from_best_base(builder: &mut Builder<'_>, request: &Request<'_>) -> Result<Built, RestoreError> {
     let mut bases = request.plan.bases(request.epochs);
-    bases.sort_by_key(|snapshot| !builder.has_loaded(*snapshot));
+    bases.sort_by_cached_key(|snapshot| !builder.has_begun(*snapshot));
     let count = |ranges: &[LostEvents]| ranges.iter().map(LostEvents::count).sum::<u64>();
     let (mut best, mut errors, mut cut_off) = (None::<(Plan, Vec<LostEvents>)>, Vec::new(), None);
     let mut usable = request.epochs.to_vec();
@@ -148,6 +150,11 @@ async fn build_from_best_base(builder: &mut Builder<'_>, request: &Request<'_>) 
         match builder.build(&plan).await {
             Ok(built) if built.losses.ranges.is_empty() => return Ok(built),
             Ok(built) => {
+                builder.notify(format!(
+                    "warning: {} events cannot be restored from the snapshot at entry {}",
+                    count(&built.losses.ranges),
+                    snapshot.index
+                ));
                 best = best
                     .into_iter()
                     .chain([(plan, built.losses.ranges)])

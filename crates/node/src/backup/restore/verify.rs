@@ -47,8 +47,8 @@ struct Verifier<'a> {
     segments: BTreeMap<SegmentName, Option<String>>,
     /// The uploads of tiered storage that have begun.
     uploads: BTreeMap<Index, Arc<Segment>>,
-    /// The uploads that are stored at some restorable entry.
-    stored: BTreeSet<Index>,
+    /// The uploads that are stored at some restorable entry, each with the last entry that shows it.
+    stored: BTreeMap<Index, Index>,
 }
 
 /// Verifies an epoch. `tier` is the bucket of tiered storage, and `scratch` is an empty directory with space for one snapshot.
@@ -78,7 +78,7 @@ pub fn verify<'a>(
             verified,
             segments: BTreeMap::new(),
             uploads: BTreeMap::new(),
-            stored: BTreeSet::new(),
+            stored: BTreeMap::new(),
         };
         for name in &inventory.snapshots {
             let errors =
@@ -95,10 +95,16 @@ pub fn verify<'a>(
             problems.extend(inventory.pages.iter().filter(conflicts).map(describe));
         }
         verifier.pages(inventory).await?;
-        verifier
+        let unreadable = verifier
             .offloaded(tier)
             .await
             .map_err(|error| Error::Incomplete(format!("cannot verify the offloaded objects: {error}")))?;
+        // Retention may have deleted the only snapshots that needed an object.
+        let retained = bucket.snapshots(history).await?.first().map(|snapshot| snapshot.index);
+        let needed = unreadable
+            .into_iter()
+            .filter(|(upload, _)| verifier.stored.get(upload).copied() >= retained);
+        verifier.verified.problems.extend(needed.map(|(_, problem)| problem));
         verifier.verified.segments = verifier.segments.values().filter(|error| error.is_none()).count() as u64;
         Ok(verifier.verified)
     })
@@ -121,7 +127,7 @@ impl Verifier<'_> {
                 .chain(tiering.uploading.values())
                 .map(|it| (it.upload, it.clone())),
         );
-        self.stored.extend(tiering.stored().map(|it| it.upload));
+        self.stored.extend(tiering.stored().map(|it| (it.upload, name.index)));
 
         let objects: BTreeMap<_, _> = objects.into_iter().map(|it| (it.contents(), it)).collect();
         let mut errors = Vec::new();
@@ -199,19 +205,22 @@ impl Verifier<'_> {
                     ..segment
                 }),
             )]),
-            Step::Commit { upload, .. } => self.stored.extend([upload]),
+            Step::Commit { upload, .. } => {
+                self.stored.entry(upload).or_insert(record.index);
+            }
             Step::Retire | Step::Forget { .. } => {}
         }
     }
 
-    async fn offloaded(&mut self, tier: Option<&Arc<dyn ObjectStore>>) -> Result<(), tiering::Error> {
+    /// Returns the upload and the problem of each unreadable object.
+    async fn offloaded(&mut self, tier: Option<&Arc<dyn ObjectStore>>) -> Result<Vec<(Index, String)>, tiering::Error> {
         let (environment, cluster) = (self.bucket.environment(), self.history.cluster);
         let tier = tier.map(|store| tiering::bucket::Bucket::new(environment, store, cluster));
         let copies = tiering::bucket::Bucket::of_copies(environment, self.bucket.store(), cluster);
         let (listed, mut reads) = (copies.list().await?, Vec::new());
         for block in self
             .stored
-            .iter()
+            .keys()
             .filter_map(|upload| self.uploads.get(upload))
             .flat_map(BlockRef::all)
         {
@@ -219,13 +228,15 @@ impl Verifier<'_> {
             self.verified.unchecked += u64::from(tier.is_none() && copy.is_none());
             reads.extend(tier.iter().chain(copy).map(|bucket| (bucket, block.clone())));
         }
+        let mut unreadable = Vec::new();
         for batch in reads.chunks(CONCURRENT_BLOCKS) {
-            for problem in try_join_all(batch.iter().map(|(bucket, block)| problem_of(bucket, block))).await? {
+            let problems = try_join_all(batch.iter().map(|(bucket, block)| problem_of(bucket, block))).await?;
+            for ((_, block), problem) in batch.iter().zip(problems) {
                 self.verified.offloaded += u64::from(problem.is_none());
-                self.verified.problems.extend(problem);
+                unreadable.extend(problem.map(|problem| (block.segment().upload, problem)));
             }
         }
-        Ok(())
+        Ok(unreadable)
     }
 }
 

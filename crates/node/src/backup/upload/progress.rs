@@ -39,6 +39,7 @@ pub(super) struct Findings {
     pub bad: BTreeSet<String>,
     /// The snapshots that need such an object.
     pub unusable: BTreeSet<SnapshotName>,
+    pub newest_usable: Option<SnapshotName>,
     /// The newest snapshot, if it or its predecessor is unusable.
     pub insufficient: Option<SnapshotName>,
 }
@@ -55,8 +56,12 @@ pub(super) struct State {
     pub complete_at: Option<Instant>,
     /// The last time at which this node left out entries, or found that objects were lost.
     gap_at: Option<Instant>,
+    /// The last time at which unreadable objects shortened the restorable range, and its start before the first such time.
+    shortened: Option<(Instant, Index)>,
     gaps: u64,
     pub uploaded_bytes: u64,
+    /// The finished and the total bytes of the running snapshot upload.
+    pub upload: Option<(u64, u64)>,
     failures: u64,
     /// The start of each task's consecutive failures, and the last of them.
     errors: BTreeMap<&'static str, (Instant, String)>,
@@ -97,6 +102,10 @@ impl BackupProgress {
         ]
     }
 
+    pub(crate) fn upload(&self) -> Option<(u64, u64)> {
+        self.lock().upload
+    }
+
     /// Returns the coverage if this node is the one that uploads.
     pub(super) fn own_coverage(&self) -> Option<Coverage> {
         let state = self.lock();
@@ -132,6 +141,17 @@ impl BackupProgress {
     pub(super) fn record_gap(&self, now: Instant) {
         let mut state = self.lock();
         (state.gaps, state.gap_at) = (state.gaps + 1, Some(now));
+    }
+
+    /// Records a gap that ends if the entry `oldest` becomes restorable again.
+    pub(super) fn record_shortening(&self, now: Instant, oldest: Index) {
+        let mut state = self.lock();
+        state.gaps += 1;
+        state.shortened.get_or_insert((now, oldest)).0 = now;
+    }
+
+    pub(super) fn record_restorable(&self, first: Index) {
+        self.lock().shortened.take_if(|(_, oldest)| first <= *oldest);
     }
 
     /// Records the result of an attempt to perform `task`, and logs the first failure and the next success.
@@ -170,16 +190,25 @@ impl BackupProgress {
             state.findings.as_ref().filter(|_| state.is_uploader),
             state.errors.values().min(),
         );
+        let snapshot = coverage
+            .and_then(|coverage| coverage.snapshot)
+            .and_then(|newest| match findings {
+                Some(findings) if findings.unusable.contains(&newest) => findings.newest_usable,
+                Some(_) | None => Some(newest),
+            });
         BackupStatus {
             destination: self.destination.clone(),
             restorable,
             log_time,
             age_ms: milliseconds(state.complete_at.unwrap_or(self.started).min(now)).max(behind_ms),
-            gap_age_ms: state.gap_at.map(|at| milliseconds(at.min(now))),
+            gap_age_ms: state
+                .gap_at
+                .max(state.shortened.map(|(at, _)| at))
+                .map(|at| milliseconds(at.min(now))),
             error: failing.map(|(_, error)| error.clone()),
             failing_ms: failing.map(|(since, _)| milliseconds(now.min(*since))),
             oldest: findings.and(coverage).and_then(|coverage| coverage.oldest),
-            snapshot_age_ms: coverage.and_then(|coverage| Some(age_ms(coverage.snapshot?.time))),
+            snapshot_age_ms: snapshot.map(|snapshot| age_ms(snapshot.time)),
             is_snapshot_overdue: state.snapshot_deadline.is_some_and(|deadline| deadline <= now),
             verified_age_ms: findings.and_then(|findings| findings.verified).map(age_ms),
             damaged_objects: findings.map_or(0, |findings| findings.bad.len() as u64),

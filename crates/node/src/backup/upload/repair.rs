@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use machine::Index;
-use store::snapshot::SegmentExtent;
 use tracing::warn;
 
 use super::Uploader;
@@ -93,17 +92,7 @@ impl Uploader {
             None
         };
         let Some((path, bytes)) = local else { return Ok(false) };
-        if !self
-            .holds(
-                path.clone(),
-                SegmentExtent {
-                    base: name.base,
-                    bytes,
-                    digest: name.digest,
-                },
-            )
-            .await?
-        {
+        if !self.holds(path.clone(), name, bytes).await? {
             return Ok(false);
         }
         self.upload_file(&name.key(history), self.open(path).await?.0, bytes)

@@ -148,8 +148,11 @@ impl Uploader {
         // Retention leaves a snapshot from before the window.
         let expected = scrub.oldest.or_else(|| Some(span_in(listed)?.first));
         if span.is_none_or(|span| Some(span.first) > expected && span.first_time > self.window_start()) {
-            warn!("objects were lost: some entries of the backup can no longer be restored");
-            self.progress.record_gap(self.watch.now());
+            warn!("objects are lost or have no key: some entries of the backup cannot be restored");
+            self.progress
+                .record_shortening(self.watch.now(), expected.unwrap_or_default());
+        } else if let Some(span) = span {
+            self.progress.record_restorable(span.first);
         }
         scrub.oldest = span.map(|span| span.first);
         self.progress
@@ -188,6 +191,7 @@ impl Uploader {
             verified: scrub.verified,
             bad,
             unusable,
+            newest_usable: usable.snapshots.last().copied(),
             insufficient,
         });
         repaired

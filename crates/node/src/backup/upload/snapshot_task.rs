@@ -30,6 +30,7 @@ pub(super) async fn run(uploader: Uploader) {
         let before = attempts.as_ref().map_or(0, Attempts::progress);
         let current = attempts.get_or_insert_with(|| Attempts::new(watch.state.applied.get()));
         let result = uploader.upload_snapshot(&coverage, current, request.is_some()).await;
+        progress.lock().upload = None;
         match result {
             Ok(Some(bytes)) => {
                 (delay, last_bytes, attempts, progress.lock().snapshot_deadline) = (POLL_INTERVAL, bytes, None, None);

@@ -210,18 +210,7 @@ impl Uploader {
                 *name = resumed;
             } else {
                 // Later snapshots would refer to a corrupt copy too. The state files have just been verified.
-                if !name.is_state_file()
-                    && !self
-                        .holds(
-                            path.clone(),
-                            SegmentExtent {
-                                base: name.base,
-                                bytes,
-                                digest: name.digest,
-                            },
-                        )
-                        .await?
-                {
+                if !name.is_state_file() && !self.holds(path.clone(), name, bytes).await? {
                     let error =
                         std::io::Error::other("it does not match the snapshot; run `seachange verify` on this node");
                     return Err(StorageError::file(&path, error).into());
@@ -231,6 +220,7 @@ impl Uploader {
             }
             hold.release(&path);
             done_bytes += bytes;
+            self.progress.lock().upload = Some((done_bytes, total_bytes));
             if self.watch.now() >= reported + REPORT_INTERVAL {
                 reported = self.watch.now();
                 let seconds_left =
@@ -320,8 +310,13 @@ impl Uploader {
         )
     }
 
-    /// Returns whether a local file starts with the given contents.
-    pub(super) async fn holds(&self, path: PathBuf, contents: SegmentExtent) -> Result<bool, Error> {
+    /// Returns whether a local file starts with the contents of an object of `bytes` bytes.
+    pub(super) async fn holds(&self, path: PathBuf, name: &SegmentName, bytes: u64) -> Result<bool, Error> {
+        let contents = SegmentExtent {
+            base: name.base,
+            bytes,
+            digest: name.digest,
+        };
         let disk = self.watch.environment.disk.clone();
         Ok(self
             .maintenance

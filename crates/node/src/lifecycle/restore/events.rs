@@ -140,7 +140,7 @@ fn untrimmed(machine: &Machine, range: LostEvents) -> Option<LostEvents> {
 
 fn copy_failed(error: tiering::Error) -> RestoreError {
     RestoreError::Rejected(format!(
-        "cannot copy the offloaded segments ({error}); check --tiering-url, and give the old cluster's bucket \
+        "cannot copy the offloaded segments ({error}); check --tiering-url with its credentials and keys, and give the old cluster's bucket \
          with --source-tiering-url if it is a different one"
     ))
 }

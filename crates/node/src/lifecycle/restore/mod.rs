@@ -124,8 +124,7 @@ pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog,
             .as_ref()
             .map_or(Ok(()), |_| Err(RestoreError::Rejected(String::new())))
     });
-    let absent = RestoreError::Rejected(NO_CATALOG.to_owned());
-    found.ok_or(scanned.err().unwrap_or(absent))
+    found.ok_or(scanned.err().unwrap_or_else(no_catalog))
 }
 
 /// Creates the data directory of a new cluster's first node from a backup. This call blocks.
@@ -176,7 +175,16 @@ fn restore_boxed<'a>(
         let mut events = Events::new(environment, data, header.cluster, None, options)?;
         let losses = events.gather(&machine, &placeholders).await?;
         let lost = events.settle(losses).await?;
-        let restored = refound(environment, backend, &header, data, events.cluster, options, false).await?;
+        let restored = refound(
+            environment,
+            ScannedState::of(backend)?,
+            &header,
+            data,
+            events.cluster,
+            options,
+            false,
+        )
+        .await?;
         Ok(Restored { lost, ..restored })
     })
 }
@@ -196,12 +204,45 @@ pub(crate) fn load_rows(backend: &dyn Backend, reader: Reader) -> Result<(), Sto
     Ok(backend.write(batch)?)
 }
 
+/// The old cluster's state, after a read of all its rows.
+pub(crate) struct ScannedState {
+    backend: Arc<dyn Backend>,
+    /// The sums of all rows except the catalog.
+    sums: RowSums,
+    catalog_row: (TableId, Bytes, Row),
+    catalog: Catalog,
+}
+
+impl ScannedState {
+    pub fn of(backend: Arc<dyn Backend>) -> Result<ScannedState, RestoreError> {
+        let (mut sums, mut found) = (RowSums::default(), None);
+        backend.view().rows(&mut |table, key, row| {
+            match catalog_in(table, key, row) {
+                Some(catalog) => found = Some(((table, Bytes::copy_from_slice(key), row.clone()), catalog)),
+                None => sums.add(table, key, row),
+            }
+            true
+        })?;
+        let (catalog_row, catalog) = found.ok_or_else(no_catalog)?;
+        Ok(ScannedState {
+            backend,
+            sums,
+            catalog_row,
+            catalog,
+        })
+    }
+}
+
+fn no_catalog() -> RestoreError {
+    RestoreError::Rejected(NO_CATALOG.to_owned())
+}
+
 /// Turns the state and streams in `data`, which `header` describes, into the first node of a new cluster.
 ///
 /// `lifts_deadlines` keeps unconfirmed changes from being reverted as soon as log time advances.
 pub(crate) async fn refound(
     environment: &Environment,
-    backend: Arc<dyn Backend>,
+    state: ScannedState,
     header: &Header,
     data: &Path,
     cluster: ClusterId,
@@ -217,16 +258,12 @@ pub(crate) async fn refound(
         level_max: LEVEL_MAX,
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let no_catalog = || RestoreError::Rejected(NO_CATALOG.to_owned());
-    let (mut sums, mut found) = (RowSums::default(), None);
-    backend.view().rows(&mut |table, key, row| {
-        match catalog_in(table, key, row) {
-            Some(catalog) => found = Some((table, Bytes::copy_from_slice(key), row.clone(), catalog)),
-            None => sums.add(table, key, row),
-        }
-        true
-    })?;
-    let (table, key, mut row, mut catalog) = found.ok_or_else(no_catalog)?;
+    let ScannedState {
+        backend,
+        mut sums,
+        catalog_row: (table, key, mut row),
+        mut catalog,
+    } = state;
     adjust(&mut catalog, header.index, options, lifts_deadlines);
     let is_level_held = catalog.is_level_held() && catalog.cluster.level < LEVEL_MAX;
     if is_level_held {

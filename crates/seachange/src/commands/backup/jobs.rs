@@ -6,8 +6,10 @@ use client::Admin;
 use client::wire::{BackupJobs, HealthCode};
 use environment::Environment;
 use machine::BackupJob;
+use node::RestoreEvent;
 use serde_json::json;
 
+use super::progress::Reporter;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
@@ -27,7 +29,7 @@ impl Arguments {
     pub(super) async fn run(self, job: BackupJob, environment: &Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(environment)?;
         let losses = admin.health().await?.overview.backup.unwrap_or_default().losses;
-        finish(&admin, job, environment).await?;
+        finish(&admin, job, Reporter::new(environment, self.cluster.json), environment).await?;
         let report = admin.health().await?;
         let is_damage = |code| matches!(code, HealthCode::BackupDamaged | HealthCode::TieringDamaged);
         let damage: Vec<_> = report
@@ -60,7 +62,7 @@ async fn request(admin: &Admin, job: BackupJob) -> Result<BackupJobs, client::Er
     }
 }
 
-async fn finish(admin: &Admin, job: BackupJob, environment: &Environment) -> anyhow::Result<()> {
+async fn finish(admin: &Admin, job: BackupJob, reporter: Reporter, environment: &Environment) -> anyhow::Result<()> {
     let is_pending = |jobs: &BackupJobs| match job {
         BackupJob::Snapshot => jobs.snapshot,
         BackupJob::Scrub => jobs.scrub,
@@ -69,13 +71,22 @@ async fn finish(admin: &Admin, job: BackupJob, environment: &Environment) -> any
     let (mut jobs, mut failing_since) = (request(admin, job).await?, None);
     while is_pending(&jobs) {
         let now = environment.clock.now();
+        let is_snapshot = job == BackupJob::Snapshot;
+        if let Some((done, total)) = jobs.uploaded_bytes.zip(jobs.total_bytes).filter(|_| is_snapshot) {
+            reporter.report(RestoreEvent::Progress {
+                step: "uploading the snapshot",
+                done,
+                total,
+            });
+        }
+        let is_denied = |error: &str| is_snapshot && error.starts_with("cannot upload") && objects::is_denial(error);
         match (&jobs.error, failing_since) {
             (None, _) => failing_since = None,
             (Some(error), None) => {
                 output::progress(format!("warning: {error}; the leader is retrying"));
                 failing_since = Some(now);
             }
-            (Some(error), Some(since)) if now - since > FAILING_TIME_MAX => {
+            (Some(error), Some(since)) if now - since > FAILING_TIME_MAX || is_denied(error) => {
                 return Err(
                     CliError::failed(error, "The leader keeps retrying. See docs/runbooks/failing-backup.md.").into(),
                 );

@@ -2,6 +2,7 @@
 
 mod jobs;
 mod list;
+mod progress;
 pub mod restore;
 pub mod resume;
 pub(crate) mod source;

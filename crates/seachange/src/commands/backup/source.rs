@@ -24,7 +24,7 @@ pub struct BucketFlags {
     pub epoch: Option<String>,
     #[command(flatten)]
     pub access: AccessFlags,
-    /// Seconds for which to retry each request during an outage; rejected credentials fail at once
+    /// Seconds for which to retry each request during an outage, at most 240; rejected credentials fail at once
     #[arg(long, value_name = "SECONDS", default_value_t = Retry::PERIOD_MAX.as_secs(), value_parser = clap::value_parser!(u64).range(..=Retry::PERIOD_MAX.as_secs()))]
     pub retry_seconds: u64,
 }
@@ -67,6 +67,9 @@ pub fn explain(error: Error) -> CliError {
     };
     let remedy = match &error {
         Error::Target(_) => "`seachange backup list` shows the times of the restorable entries.",
+        Error::Object { error, .. } if error.is_loss() => {
+            "Put the object back if the bucket has versions. `seachange backup verify` lists all damage."
+        }
         _ => "",
     };
     CliError::failed(format!("cannot read the backup: {error}"), remedy).with_code(code)

@@ -20,7 +20,7 @@ pub struct TieringFlags {
     pub tiering_url: Option<String>,
     #[command(flatten)]
     pub access: TieringAccess,
-    /// Bucket of the old cluster, which is only read [default: the backup directory, or else --tiering-url]
+    /// Bucket of the old cluster, which is only read [default: --tiering-url]
     #[arg(long, value_name = "URL", requires = "tiering_url")]
     pub source_tiering_url: Option<String>,
     /// File with the credentials for --source-tiering-url [default: --tiering-credentials-file]
@@ -29,17 +29,21 @@ pub struct TieringFlags {
 }
 
 impl TieringFlags {
+    /// Returns the old cluster's bucket if it is a directory that does not exist, such as a share that is not mounted.
+    pub(super) fn absent_source(&self) -> Option<Location> {
+        let source: Location = self.source_tiering_url.as_ref()?.parse().ok()?;
+        (!source.path()?.exists()).then_some(source)
+    }
+
     /// Opens the buckets for a restore from `from`. Returns `None` if no target is configured.
     pub(super) fn open(&self, from: &Path, retry: Retry, is_dry_run: bool) -> Result<Option<Transfer>, CliError> {
         let Some(url) = &self.tiering_url else {
             return Ok(None);
         };
-        let source = match &self.source_tiering_url {
-            Some(source) => source.parse(),
-            None if is_directory_backup(from) => Location::directory(from),
-            None => url.parse(),
-        };
+        let source = self.source_tiering_url.as_ref().unwrap_or(url).parse();
+        let directory = is_directory_backup(from).then(|| self.access.open(Location::directory(from), None, retry));
         Ok(Some(Transfer {
+            directory: directory.transpose()?,
             source: self
                 .access
                 .open(source, self.source_tiering_credentials_file.as_ref(), retry)?,

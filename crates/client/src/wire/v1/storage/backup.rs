@@ -22,10 +22,11 @@ pub struct BackupStatus {
     /// The time for which that task has been failing.
     pub failing_ms: Option<u64>,
     /// The entry from which every entry up to `index` can be restored. Null unless the node uploads, and has listed the backup.
+    /// It is also null while an offloaded object is unreadable.
     pub oldest_index: Option<u64>,
     /// The log time of that entry, in milliseconds since the Unix epoch.
     pub oldest_time_ms: Option<u64>,
-    /// The age of the newest snapshot. An idle cluster takes no new one.
+    /// The age of the last entry in the newest usable snapshot. An idle cluster takes no new one.
     pub snapshot_age_ms: Option<u64>,
     /// Whether a snapshot should have been completed by now.
     #[serde(default)]
@@ -49,6 +50,10 @@ pub struct BackupJobs {
     pub runner: String,
     /// Whether a full snapshot is pending.
     pub snapshot: bool,
+    /// The finished bytes of the running snapshot upload.
+    pub uploaded_bytes: Option<u64>,
+    /// The size of that upload.
+    pub total_bytes: Option<u64>,
     /// Whether a full scrub is pending.
     pub scrub: bool,
     /// Whether the acceptance of a loss has yet to be recorded.

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context;
 use client::health::format::bytes;
 use environment::Environment;
+use objects::Location;
 use serde_json::json;
 use store::state::files::disk_usage;
 
@@ -16,8 +17,15 @@ use crate::cli::output;
 
 pub(super) async fn run(arguments: &Arguments, environment: &Environment) -> anyhow::Result<()> {
     let target = std::path::absolute(&arguments.data)?;
-    let existing = target.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
-    anyhow::ensure!(existing.is_dir(), "{} is not a directory", existing.display());
+    let existing = existing_ancestor(&target)?;
+    let tier = arguments
+        .tiering
+        .tiering_url
+        .as_ref()
+        .and_then(|url| url.parse::<Location>().ok());
+    if let Some(directory) = tier.as_ref().and_then(Location::path) {
+        existing_ancestor(directory)?;
+    }
     let free_bytes = environment
         .disk
         .free_bytes(existing)
@@ -53,4 +61,11 @@ pub(super) async fn run(arguments: &Arguments, environment: &Environment) -> any
     done.extend(json!({"dry_run": true, "needed_bytes": needed_bytes, "free_bytes": free_bytes}));
     let text = format!("would restore {}\nthe restore {space}", done.summary());
     arguments.print(done, text)
+}
+
+/// Returns the directory in which `path` would be created, or `path` itself if it exists.
+fn existing_ancestor(path: &Path) -> anyhow::Result<&Path> {
+    let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
+    anyhow::ensure!(existing.is_dir(), "{} is not a directory", existing.display());
+    Ok(existing)
 }

@@ -2,7 +2,6 @@
 
 mod dry_run;
 mod point_in_time;
-mod progress;
 mod security;
 mod staging;
 mod survivor;
@@ -17,8 +16,8 @@ use node::{RestoreError, RestoreOptions, Restored};
 use serde_json::{Value, json};
 
 use self::point_in_time::TargetFlags;
-use self::progress::Reporter;
 use self::staging::Staging;
+use super::progress::Reporter;
 use super::source::{self, BucketFlags};
 use super::tiering::TieringFlags;
 use crate::cli::exit::CliError;
@@ -202,7 +201,13 @@ impl Arguments {
     }
 
     fn failed(&self, staging: Staging, is_resumable: bool, error: RestoreError) -> CliError {
-        let mut error = explain(error);
+        let mut error = match (&error, self.tiering.absent_source()) {
+            (RestoreError::LostEvents(_), Some(source)) => CliError::failed(
+                format!("cannot restore: events are missing, and the directory {source} does not exist"),
+                "Mount it or correct --source-tiering-url. If it is permanently lost, omit that flag.",
+            ),
+            _ => explain(error),
+        };
         if staging.fail(is_resumable && !self.dry_run) {
             let kept = format!(
                 "The finished work is kept in {}: run the command again to continue.",
@@ -219,7 +224,7 @@ impl Arguments {
             keep_tokens: self.keep_tokens,
             reset_tls: self.reset_tls,
             tiering: None,
-            accepts_lost_events: self.accept_lost_events,
+            accepts_lost_events: self.accept_lost_events && self.tiering.absent_source().is_none(),
             on_event: &drop,
         }
     }

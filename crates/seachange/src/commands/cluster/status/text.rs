@@ -56,7 +56,11 @@ pub(super) fn describe(view: &View) -> String {
     parts.extend(state_size(overview));
     parts.extend(timers(overview));
     let backup = overview.backup.as_ref();
-    parts.extend(backup.map(backup_state));
+    let lacks_events = view
+        .findings
+        .iter()
+        .any(|finding| finding.code == HealthCode::TieringDamaged);
+    parts.extend(backup.map(|backup| backup_state(backup, lacks_events)));
     if !overview.level_faults.is_empty() {
         parts.push(faults(overview));
     }
@@ -206,8 +210,11 @@ fn verdict(view: &View) -> String {
     paint(&text, Highlight::Bad)
 }
 
-fn backup_state(backup: &BackupStatus) -> String {
+fn backup_state(backup: &BackupStatus, lacks_events: bool) -> String {
     let state = format!("Backup at {}: {}.", backup.destination, describe_backup(backup));
+    if lacks_events {
+        return format!("{state}\nOffloaded objects are unreadable, so a restore may need --accept-lost-events.");
+    }
     let (Some(index), Some(from), Some(to)) = (backup.oldest_index, backup.oldest_time_ms, backup.time_ms) else {
         return state;
     };

@@ -1,4 +1,4 @@
-//! Shows the progress of a restore: in place on a terminal, and otherwise as an occasional line.
+//! Shows the progress of a restore or an upload: in place on a terminal, and otherwise as an occasional line.
 
 use std::sync::Mutex;
 use std::time::Duration;
