@@ -107,7 +107,7 @@ class Restore(BackupCase):
         self.lose_segment()
         self.check_accepted_loss()
         target = self.add_node("target")
-        self.start(node=target)
+        self.start("--backup-allow-other-clusters", node=target)
         self.cli("migrate", "start", f"--from={self.new.http}", "--topics", "--follow", f"--at={target.http}")
         target.until("the advice", lambda: b"DeleteRecords" in target.request("GET", "/v1/migrations"))
 

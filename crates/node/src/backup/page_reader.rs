@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use machine::{Index, Term};
 use store::log::Record;
 
@@ -33,8 +33,11 @@ impl PageReader {
     pub fn new(bucket: &Bucket, history: History, start: (Index, Term), pages: Vec<PageName>) -> PageReader {
         let bucket = bucket.clone();
         let download = move |name| {
-            let bucket = bucket.clone();
-            async move { (name, bucket.page(history, name).await) }
+            let source = bucket.clone();
+            // A task continues while the caller blocks to apply a page. Dropping the handle cancels it.
+            let (task, handle) = async move { (name, source.page(history, name).await) }.remote_handle();
+            bucket.environment().spawn("backup page", task);
+            handle
         };
         PageReader {
             pages: futures::stream::iter(pages).map(download).buffered(READ_AHEAD).boxed(),

@@ -77,7 +77,11 @@ async fn read_at_least(download: &mut dyn Download, bytes: usize) -> Result<Vec<
     while collected.len() < bytes
         && let Some(chunk) = download.read().await?
     {
-        collected.extend_from_slice(&chunk);
+        if collected.is_empty() {
+            collected = chunk;
+        } else {
+            collected.extend_from_slice(&chunk);
+        }
     }
     Ok(collected)
 }

@@ -5,12 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use environment::Environment;
+use futures::FutureExt;
+use futures::future::RemoteHandle;
 use machine::{Index, Machine, StateDigest};
 use store::EntryTxn;
 use store::log::Record;
 use store::snapshot::Header;
-use store::state::{Backend, State, StateOptions};
-use store::streams::{StreamOptions, Streams};
+use store::state::{Backend, State, StateOptions, Written};
+use store::streams::{StreamOptions, Streams, Trimmed};
 
 use super::plan::log_ends;
 use super::{Plan, Request};
@@ -34,11 +37,19 @@ pub(super) struct Reached {
 }
 
 struct RollForward {
+    environment: Environment,
     player: Player,
     ignores_digests: bool,
     digests: (u64, u64),
     /// The last mark whose digest was compared.
     compared_mark: Index,
+    writing: Option<Writing>,
+}
+
+/// A checkpoint that a worker writes while later entries are applied.
+struct Writing {
+    written: RemoteHandle<Result<Written, store::state::Error>>,
+    trimmed: Trimmed,
 }
 
 /// Applies the entries of the plan that the state lacks, and makes the result durable. Blocks while it applies a page.
@@ -55,40 +66,17 @@ pub(super) async fn run(
     player.streams = Some(Streams::open_for(environment, directory, options, &player.machine)?);
     player.skip(skips);
     let mut replay = RollForward {
+        environment: environment.clone(),
+        writing: None,
         player,
         ignores_digests: request.ignores_digests,
         digests: (0, 0),
         compared_mark: Index(0),
     };
-    let mut reader = plan.reader(bucket, replay.player.machine.applied(), plan.last);
-    let (first, mut saved_at) = (plan.snapshot.index.0, environment.clock.now());
-    while replay.player.machine.applied() < plan.last {
-        let applied = replay.player.machine.applied();
-        let (done, total) = (applied.0.saturating_sub(first), plan.last.0 - first);
-        (request.options.on_event)(RestoreEvent::Progress {
-            step: "applying the log",
-            done,
-            total,
-        });
-        let next = reader.next().await;
-        if next.is_err() || environment.clock.now() > saved_at + CHECKPOINT_INTERVAL {
-            replay.checkpoint()?;
-            saved_at = environment.clock.now();
-        }
-        let Some(page) = conclusive(next)?.map_err(|error| log_ends(applied, error))? else {
-            break;
-        };
-        page.records
-            .into_iter()
-            .take_while(|record| record.index <= plan.last)
-            .try_for_each(|record| replay.apply(record))?;
-        let machine = &replay.player.machine;
-        if let Some(theirs) = page.digest.filter(|_| machine.applied() == page.name.last) {
-            replay.compare(page.name.last, machine.digest(), theirs)?;
-        }
-    }
-    reader.require_agreement().await?;
-    replay.checkpoint()?;
+    let applied = replay.apply_pages(bucket, request, plan).await;
+    // Even after a failure, because the next attempt opens or deletes the same files.
+    replay.finish_checkpoint().await?;
+    applied?;
     let machine = replay.player.machine;
     if machine.applied() != plan.last {
         let applied = machine.applied();
@@ -111,11 +99,42 @@ pub(super) async fn run(
 }
 
 impl RollForward {
-    fn apply(&mut self, record: Record) -> Result<(), Error> {
-        // A resumed restore trusts the checkpoint, so it follows all comparisons of the previous entry.
-        if self.player.state.dirty_bytes() >= CHECKPOINT_BYTES {
-            self.checkpoint()?;
+    async fn apply_pages(&mut self, bucket: &Bucket, request: &Request<'_>, plan: &Plan) -> Result<(), Error> {
+        let mut reader = plan.reader(bucket, self.player.machine.applied(), plan.last);
+        let (first, mut saved_at) = (plan.snapshot.index.0, self.environment.clock.now());
+        while self.player.machine.applied() < plan.last {
+            let applied = self.player.machine.applied();
+            let (done, total) = (applied.0.saturating_sub(first), plan.last.0 - first);
+            (request.options.on_event)(RestoreEvent::Progress {
+                step: "applying the log",
+                done,
+                total,
+            });
+            let next = reader.next().await;
+            if next.is_err() || self.environment.clock.now() > saved_at + CHECKPOINT_INTERVAL {
+                self.begin_checkpoint().await?;
+                saved_at = self.environment.clock.now();
+            }
+            let Some(page) = conclusive(next)?.map_err(|error| log_ends(applied, error))? else {
+                break;
+            };
+            for record in page.records.into_iter().take_while(|record| record.index <= plan.last) {
+                // A resumed restore trusts the checkpoint, so it follows all comparisons of the previous entry.
+                if self.player.state.dirty_bytes() >= CHECKPOINT_BYTES {
+                    self.begin_checkpoint().await?;
+                }
+                self.apply(record)?;
+            }
+            let machine = &self.player.machine;
+            if let Some(theirs) = page.digest.filter(|_| machine.applied() == page.name.last) {
+                self.compare(page.name.last, machine.digest(), theirs)?;
+            }
         }
+        reader.require_agreement().await?;
+        self.begin_checkpoint().await
+    }
+
+    fn apply(&mut self, record: Record) -> Result<(), Error> {
         let index = record.index;
         let committed = Committed::read(record).map_err(|error| Error::Replay(format!("entry {index}: {error}")))?;
         match committed.payload {
@@ -158,7 +177,8 @@ impl RollForward {
         Ok(())
     }
 
-    fn checkpoint(&mut self) -> Result<(), Error> {
+    async fn begin_checkpoint(&mut self) -> Result<(), Error> {
+        self.finish_checkpoint().await?;
         let Player {
             machine,
             state,
@@ -172,11 +192,20 @@ impl RollForward {
         }
         machine.save(&mut EntryTxn::new(state));
         if let Some(checkpoint) = state.freeze() {
-            let written = checkpoint.write()?;
-            drop(state.finish(written));
+            let (task, written) = async move { checkpoint.write() }.remote_handle();
+            self.environment.spawn_worker("checkpoint", task);
+            let trimmed = streams.as_mut().map(Streams::trimmed).unwrap_or_default();
+            self.writing = Some(Writing { written, trimmed });
         }
-        if let Some(streams) = streams {
-            let trimmed = streams.trimmed();
+        Ok(())
+    }
+
+    async fn finish_checkpoint(&mut self) -> Result<(), Error> {
+        let Some(Writing { written, trimmed }) = self.writing.take() else {
+            return Ok(());
+        };
+        drop(self.player.state.finish(written.await?));
+        if let Some(streams) = &mut self.player.streams {
             streams.remove_trimmed(&trimmed).run()?;
         }
         Ok(())
