@@ -1,5 +1,6 @@
 """Restores from backups with missing and damaged objects."""
 
+import re
 import shutil
 import subprocess
 from datetime import UTC, datetime, timedelta
@@ -108,8 +109,12 @@ class Restore(BackupCase):
         self.check_accepted_loss()
         target = self.add_node("target")
         self.start("--backup-allow-other-clusters", node=target)
-        self.cli("migrate", "start", f"--from={self.new.http}", "--topics", "--follow", f"--at={target.http}")
-        target.until("the advice", lambda: b"DeleteRecords" in target.request("GET", "/v1/migrations"))
+        start = "migrate", "start", f"--from={self.new.http}", "--topics", "--follow", f"--at={target.http}"
+        (end,) = re.findall(r"stream trim.*excluding offset (\d+)", self.cli(*start, code=1).stderr)
+        self.admin("stream", "trim", min(self.new.files("streams/*-t.0")).name, f"--before={end}")
+        page = "/v1/topics/t/partitions/0/records"
+        target.until("the copy", lambda: target.call("GET", page)["end"] == self.count)
+        self.check_records(target, int(end), self.count)
 
     def test_damaged_work_is_repeated(self):
         self.fill()
