@@ -14,5 +14,6 @@ pub mod long_request;
 pub mod member_names;
 pub mod output;
 pub mod quantity;
+pub(crate) mod scratch;
 pub mod secret_file;
 pub mod style;

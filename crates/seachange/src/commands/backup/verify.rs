@@ -12,6 +12,7 @@ use super::take;
 use super::tiering::TieringAccess;
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
+use crate::cli::scratch::Scratch;
 use crate::cli::{home, output};
 
 /// Flags of `backup verify`.
@@ -77,7 +78,7 @@ impl Arguments {
 
     /// Prints the result for one epoch, and returns the number of problems.
     async fn verify_epoch(&self, bucket: &Bucket, inventory: &Inventory) -> anyhow::Result<usize> {
-        let scratch = tempfile::tempdir()?;
+        let scratch = Scratch::new()?;
         let open = |url: &String| self.tiering.open(url.parse(), None, self.bucket.retry());
         let tier = self.tiering_url.as_ref().map(open).transpose()?;
         let mut verified = verify(bucket, tier.as_ref(), inventory, scratch.path())

@@ -14,6 +14,7 @@ use super::staging::Staging;
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
+use crate::cli::scratch::Scratch;
 
 pub(super) async fn run(arguments: &Arguments, environment: &Environment) -> anyhow::Result<()> {
     let target = std::path::absolute(&arguments.data)?;
@@ -36,7 +37,7 @@ pub(super) async fn run(arguments: &Arguments, environment: &Environment) -> any
             target.display()
         ));
     }
-    let scratch = tempfile::tempdir().context("cannot create a temporary directory: set TMPDIR")?;
+    let scratch = Scratch::new().context("cannot create a temporary directory: set TMPDIR")?;
     let data = scratch.path().join("data");
     output::progress(format!(
         "dry run: restoring into {}; set TMPDIR if that lacks space",

@@ -15,12 +15,13 @@ use super::explain;
 use crate::cli::connection;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output::{self, Progress};
+use crate::cli::scratch::Scratch;
 
 /// The directory that receives a copy. On drop, the copy is removed if it is incomplete or temporary.
 pub struct CopyDirectory {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
-    temporary: Option<tempfile::TempDir>,
+    temporary: Option<Scratch>,
     complete: bool,
     /// Held while the copy is written, so that no other process writes to the directory or starts a node in it.
     lock: Option<Box<dyn FileLock>>,
@@ -36,7 +37,7 @@ impl CopyDirectory {
         let (directory, temporary) = match keep {
             Some(keep) => (keep.to_owned(), None),
             None => {
-                let temporary = tempfile::tempdir()?;
+                let temporary = Scratch::new()?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };

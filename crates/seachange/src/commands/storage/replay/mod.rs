@@ -22,6 +22,7 @@ use serde_json::json;
 
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
+use crate::cli::scratch::Scratch;
 use crate::cli::{home, output};
 use crate::commands::backup::source::BucketFlags;
 use crate::commands::members::recover::backend;
@@ -327,7 +328,7 @@ impl Arguments {
     }
 
     fn open(&self, data: &Path, environment: &Environment) -> anyhow::Result<Archive> {
-        let scratch = tempfile::tempdir()?;
+        let scratch = Scratch::new()?;
         let checkpoint = Checkpointed {
             backend: &backend,
             scratch: scratch.path(),
