@@ -88,15 +88,8 @@ class Pod:
             claim = self._api.request("PATCH", f"{path}/status", {"status": {"phase": "Bound"}})
             sources[volume["name"]] = volumes.claim_directory(claim)
             volumes.apply_fs_group(sources[volume["name"]], self.spec["securityContext"])
-        mounts = []
-        for mount in self.container_spec["volumeMounts"]:
-            source = sources[mount["name"]] / mount.get("subPath", "")
-            if not source.exists():
-                # The kubelet gives a new subPath the mode of its volume.
-                source.mkdir()
-                source.chmod(source.parent.stat().st_mode)
-            mounts.append(Mount(source, mount["mountPath"], mount.get("readOnly", False)))
-        return mounts
+        mounts = self.container_spec["volumeMounts"]
+        return [Mount(sources[mount["name"]], mount["mountPath"], mount.get("readOnly", False)) for mount in mounts]
 
     def _environment(self) -> dict[str, str]:
         environment: dict[str, str] = {}

@@ -200,7 +200,7 @@ class ChartTest(unittest.TestCase):
     def test_default_nodes_can_be_drained(self) -> None:
         (nodes,) = [workload for workload in workloads({}) if workload["kind"] == "StatefulSet"]
         self.assertNotIn("emptyDir", str(nodes))
-        self.assertIn({"name": "data", "mountPath": "/tmp", "subPath": "tmp"}, container(nodes)["volumeMounts"])
+        self.assertEqual(environment(nodes)["TMPDIR"], "/var/lib/seachange")
 
     def test_temporary_volume_is_configurable(self) -> None:
         claim = {"persistentVolumeClaim": {"claimName": "scratch"}}

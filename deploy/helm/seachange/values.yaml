@@ -121,7 +121,7 @@ persistence:
   # cluster's volumes untouched.
   claimPrefix: data
 
-# The volume at /tmp (TMPDIR), for `backup verify`, `replay`, imports and dry runs. By default, a node uses a directory on
+# The volume at TMPDIR, for `backup verify`, `replay`, imports and dry runs. By default, a node uses a directory on
 # its data volume, a restore an emptyDir, and a dry run an ephemeral volume with the size and class under `persistence`.
 temporaryVolume:
   # Use an emptyDir with this size limit. Kubernetes evicts a pod that exceeds it.

@@ -70,7 +70,7 @@ client-facing-tls: {{ .Values.tls.clientFacingSecretName | quote }}
 {{- $_ := set $replaced .name true }}
 {{- end }}
 {{- $own := list }}
-{{- range append (include "seachange.variables" .settings | fromYamlArray) (dict "name" "TMPDIR" "value" "/tmp") }}
+{{- range append (include "seachange.variables" .settings | fromYamlArray) (dict "name" "TMPDIR" "value" (.temporary | default "/tmp")) }}
 {{- if not (hasKey $replaced .name) }}
 {{- $own = append $own . }}
 {{- end }}
@@ -90,7 +90,7 @@ client-facing-tls: {{ .Values.tls.clientFacingSecretName | quote }}
 {{- end }}
 {{- end }}
 
-{{/* Is not empty if a node's /tmp is on its data volume. With an emptyDir, `kubectl drain` would need another flag. */}}
+{{/* Is not empty if a node's TMPDIR is its data volume. With an emptyDir, `kubectl drain` would need another flag. */}}
 {{- define "seachange.sharesTemporaryVolume" -}}
 {{- $volume := .Values.temporaryVolume | default dict }}
 {{- if and (include "seachange.temporaryMount" .) (not $volume.source) (not $volume.sizeLimit) }}true{{ end }}

@@ -59,7 +59,8 @@ spec:
             - name: SEACHANGE_AT
               value: localhost:7070
             {{- $settings := merge (include "seachange.settings" . | fromYaml) .Values.settings }}
-            {{- include "seachange.environment" (dict "root" . "settings" $settings) | nindent 12 }}
+            {{- $temporary := and (include "seachange.sharesTemporaryVolume" .) "/var/lib/seachange" }}
+            {{- include "seachange.environment" (dict "root" . "settings" $settings "temporary" $temporary) | nindent 12 }}
           ports:
             - {name: http, containerPort: 7070}
             - {name: peer, containerPort: 7071}
@@ -85,11 +86,7 @@ spec:
           volumeMounts:
             - name: {{ include "seachange.claimPrefix" . }}
               mountPath: /var/lib/seachange
-            {{- if include "seachange.sharesTemporaryVolume" . }}
-            - name: {{ include "seachange.claimPrefix" . }}
-              mountPath: /tmp
-              subPath: tmp
-            {{- else }}
+            {{- if not (include "seachange.sharesTemporaryVolume" .) }}
             {{- include "seachange.temporaryMount" . | nindent 12 }}
             {{- end }}
             {{- include "seachange.secretMounts" $secrets | trim | nindent 12 }}
