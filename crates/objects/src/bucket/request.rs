@@ -75,7 +75,9 @@ fn status_in(message: &str) -> Option<u16> {
 /// Returns whether the message of an error says that a bucket has rejected the credentials.
 #[must_use]
 pub fn is_denial(message: &str) -> bool {
-    matches!(status_in(message), Some(401 | 403))
+    // S3 and OAuth token endpoints send these codes with the status 400.
+    let codes = ["ExpiredToken", "InvalidToken", "TokenRefreshRequired", "invalid_grant"];
+    matches!(status_in(message), Some(401 | 403)) || codes.iter().any(|code| message.contains(code))
 }
 
 fn is_outage(error: &object_store::Error) -> bool {

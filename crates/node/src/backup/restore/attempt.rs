@@ -57,6 +57,11 @@ pub(super) struct Builder<'a> {
     pub events: Events<'a>,
 }
 
+/// Returns whether the files of an earlier run can have caused an error. An unreadable row also stops the replay.
+fn may_be_local_damage(error: &Error) -> bool {
+    matches!(error, Error::Replay(_)) || matches!(error, Error::Storage(error) if error.is_damage())
+}
+
 fn journal_path(request: &Request<'_>) -> PathBuf {
     request.data.join(RESTORE_STAGING).join("journal")
 }
@@ -135,9 +140,16 @@ impl<'a> Builder<'a> {
         if self.is_resumed && self.has_loaded(plan.snapshot) {
             if !self.has_found_segment(plan).await? {
                 match self.build_once(plan).await {
-Err(RestoreError::Backup(Error::Storage(error))) if error.is_damage() => self.notify(format!("warning: the files of the interrupted restore are damaged ({error}); loading the snapshot again")),
-built => { self.is_resumed = false; return built; }
-}
+                    Err(RestoreError::Backup(error)) if may_be_local_damage(&error) => {
+                        self.notify(format!(
+                            "warning: cannot continue ({error}); loading the snapshot again"
+                        ));
+                    }
+                    built => {
+                        self.is_resumed = false;
+                        return built;
+                    }
+                }
             }
             self.end_journal()?;
         }

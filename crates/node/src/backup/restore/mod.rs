@@ -144,7 +144,8 @@ async fn build_from_best_base(builder: &mut Builder<'_>, request: &Request<'_>) 
         {
             continue;
         }
-        if snapshot != request.plan.snapshot {
+        let is_fallback = snapshot != request.plan.snapshot;
+        if is_fallback {
             builder.notify(format!("trying an earlier snapshot, at entry {}", snapshot.index));
         }
         match builder.build(&plan).await {
@@ -172,7 +173,8 @@ async fn build_from_best_base(builder: &mut Builder<'_>, request: &Request<'_>) 
             }
             // The earlier snapshots need the same entries.
             Err(RestoreError::Backup(error))
-                if matches!(error, Error::Incomplete(_)) || (best.is_some() && !error.is_transient()) =>
+                if matches!(error, Error::Incomplete(_))
+                    || ((best.is_some() || is_fallback) && !error.is_transient()) =>
             {
                 cut_off = Some(snapshot);
                 errors.insert(0, error);

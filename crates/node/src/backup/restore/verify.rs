@@ -101,6 +101,9 @@ pub fn verify<'a>(
             .map_err(|error| Error::Incomplete(format!("cannot verify the offloaded objects: {error}")))?;
         // Retention may have deleted the only snapshots that needed an object.
         let retained = bucket.snapshots(history).await?.first().map(|snapshot| snapshot.index);
+        // A snapshot that was not read may still need it.
+        let read = verifier.verified.intact.snapshots.iter().map(|snapshot| snapshot.index);
+        let retained = read.filter(|index| Some(*index) <= retained).max();
         let needed = unreadable
             .into_iter()
             .filter(|(upload, _)| verifier.stored.get(upload).copied() >= retained);

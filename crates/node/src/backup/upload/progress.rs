@@ -17,6 +17,8 @@ use crate::backup::{Error, History, SnapshotName};
 /// The time that a stopping node waits for the upload of its last entries.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time for which the health report shows a gap.
+const GAP_REPORTED_FOR: Duration = Duration::from_hours(1);
 
 /// The progress of a node's continuous backup.
 pub struct BackupProgress {
@@ -147,6 +149,7 @@ impl BackupProgress {
     pub(super) fn record_shortening(&self, now: Instant, oldest: Index) {
         let mut state = self.lock();
         state.gaps += 1;
+        state.shortened.take_if(|(at, _)| now - *at > GAP_REPORTED_FOR);
         state.shortened.get_or_insert((now, oldest)).0 = now;
     }
 
