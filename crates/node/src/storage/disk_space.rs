@@ -180,9 +180,9 @@ impl DiskSpace {
         let (free, reserve) = (self.free(), self.reserved());
         match purpose {
             Purpose::Normal if free < reserve => Err(SubmitError::DiskFull(format!(
-                "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
-                     and writes resume automatically; until then you can still abort or revert a change, trim a \
-                     stream or, from level 4, delete rows"
+                "{free} bytes are free on the leader's disk, and {reserve} are reserved: writes resume \
+                 automatically once the node has reclaimed space; if this persists, free some disk space; until then \
+                 you can still abort or revert a change, trim a stream or, from level 4, delete rows"
             ))),
             Purpose::MayUseReserve if free < self.hard_minimum() => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, but even a request that frees space or ends a \

@@ -47,7 +47,8 @@ pub enum Command {
         flags: ChangeFlags,
     },
     /// Promote a learner to voter
-    #[command(after_help = "Example:\n  seachange members promote d")]
+    #[command(after_help = "Example:\n  seachange members promote d\n\n\
+        The learner first verifies its rows. If they are damaged, the command waits until it is rebuilt.")]
     Promote(MemberArguments),
     /// Demote a voter to learner
     #[command(after_help = "Example:\n  seachange members demote d")]
