@@ -4,7 +4,7 @@
 use axum::Json;
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
+use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyReport};
 use machine::ProblemKind;
 use machine::{BackupKind, Index};
 
@@ -76,18 +76,17 @@ pub(crate) async fn chunk(
 /// digests. The node shuts down if it finds corruption. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
-    responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
+    responses((status = 200, description = "The data is intact.", body = VerifyReport), VerifyProblems),
 )]
-pub(crate) async fn verify(api: Api) -> Result<Json<VerifyRecord>, ApiError> {
+pub(crate) async fn verify(api: Api) -> Result<Json<VerifyReport>, ApiError> {
     let scanned = api.cluster.scan_disk().await?;
-    Ok(Json(VerifyRecord {
-        name: api.cluster.catalog().node_name(api.cluster.status().node),
-        index: scanned.index.0,
-        rows: scanned.rows,
-        troubles: (api.cluster.status().problems.iter())
-            // Calls say nothing about the integrity of the data.
-            .filter(|problem| !matches!(problem.kind, ProblemKind::CallsFailed | ProblemKind::CallsDelayed))
-            .map(ToString::to_string)
-            .collect(),
-    }))
+    let mut report = VerifyReport::default();
+    report.name = api.cluster.catalog().node_name(api.cluster.status().node);
+    (report.index, report.rows, report.repairs) = (scanned.index.0, scanned.rows, scanned.repairs);
+    report.troubles = (api.cluster.status().problems.iter())
+        // Calls say nothing about the integrity of the data.
+        .filter(|problem| !matches!(problem.kind, ProblemKind::CallsFailed | ProblemKind::CallsDelayed))
+        .map(ToString::to_string)
+        .collect();
+    Ok(Json(report))
 }

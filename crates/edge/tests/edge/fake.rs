@@ -776,6 +776,7 @@ impl Disks for Fake {
             Ok(Scanned {
                 index: self.state.lock().applied,
                 rows: 7,
+                repairs: Vec::new(),
             })
         })
     }

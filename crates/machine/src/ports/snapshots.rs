@@ -27,12 +27,14 @@ pub struct SnapshotFile {
 }
 
 /// The result of a successful scrub of a node's disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scanned {
     /// The index at which the state was checked.
     pub index: Index,
     /// The number of rows that were checked.
     pub rows: u64,
+    /// The damage that was repaired, one sentence each.
+    pub repairs: Vec<String>,
 }
 
 /// Access to this node's files, for backups and integrity checks.

@@ -650,6 +650,7 @@ fn scan(
     Ok(Scanned {
         index: plan.index,
         rows,
+        repairs: Vec::new(),
     })
 }
 

@@ -387,13 +387,13 @@ impl Maintenance {
     async fn scan_all(&self, depth: Depth) -> Result<Scanned, StorageProblem> {
         let verifies_files = depth == Depth::Rows && self.usage().is_some();
         let precedes_promotion = verifies_files && self.delays_promotion();
-        let scanned = self.ask_applier(|done| ApplierMessage::Scan(depth, done)).await?;
+        let mut scanned = self.ask_applier(|done| ApplierMessage::Scan(depth, done)).await?;
         self.0
             .needs_promotion_check
             .fetch_and(!precedes_promotion, Ordering::Relaxed);
         self.0.has_verified_files.fetch_or(verifies_files, Ordering::Relaxed);
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
-        if let Err(error) = self.check_snapshots().await {
+        if let Err(error) = self.check_snapshots(&mut scanned.repairs).await {
             warn!(
                 code = crate::log_code::SNAPSHOT_DAMAGED,
                 error = error.to_string(),
@@ -401,7 +401,8 @@ impl Maintenance {
             );
             let failed = |error: StorageError| StorageProblem::Failed(error.to_string());
             self.create().await.map_err(failed)?;
-            self.check_snapshots().await.map_err(failed)?;
+            self.check_snapshots(&mut scanned.repairs).await.map_err(failed)?;
+            scanned.repairs.push(format!("replaced the newest snapshot: {error}"));
         }
         Ok(scanned)
     }
@@ -423,9 +424,19 @@ impl Maintenance {
             })
     }
 
-    async fn check_snapshots(&self) -> Result<(), StorageError> {
+    async fn check_snapshots(&self, repairs: &mut Vec<String>) -> Result<(), StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
-        self.work("snapshot check", move || Ok(snapshot_store.check()?)).await
+        let check = move || {
+            let mut removed = Vec::new();
+            Ok((snapshot_store.check(&mut removed), removed))
+        };
+        let (checked, removed) = self.work("snapshot check", check).await?;
+        repairs.extend(
+            removed
+                .iter()
+                .map(|index| format!("removed the damaged snapshot of entry {index}")),
+        );
+        Ok(checked?)
     }
 
     /// Reads one chunk of a snapshot.

@@ -372,7 +372,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails if the newest snapshot is corrupt, or on an I/O error.
-    pub fn check(&self) -> Result<(), Error> {
+    pub fn check(&self, removed: &mut Vec<Index>) -> Result<(), Error> {
         // The lock prevents snapshots from being created or retired during the check.
         let _guard = self.0.making.lock();
         let newest = self.newest().map(|header| header.index);
@@ -388,6 +388,7 @@ impl SnapshotStore {
                 Err(error) => {
                     warn!(code = crate::log_code::SNAPSHOT_DAMAGED, %error, "an older snapshot is damaged and was removed");
                     self.remove(index)?;
+                    removed.push(index);
                 }
             }
         }

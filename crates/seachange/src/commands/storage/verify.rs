@@ -1,6 +1,6 @@
 //! `seachange verify`: checks all data on a node's disk, and compares the members' digests.
 
-use client::wire::VerifyRecord;
+use client::wire::VerifyReport;
 use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, Probe};
@@ -35,7 +35,7 @@ impl Arguments {
             &environment,
             long_request::post(&admin, &environment, "/v1/verify"),
         );
-        let verified: VerifyRecord = verified.await?;
+        let verified: VerifyReport = verified.await?;
         let problems = verified.troubles.join("; ");
         self.cluster.print(&verified, describe(&verified))?;
         let remedy = "See docs/runbooks/diverged-node.md for how to handle diverged nodes.";
@@ -44,9 +44,10 @@ impl Arguments {
     }
 }
 
-fn describe(verified: &VerifyRecord) -> String {
+fn describe(verified: &VerifyReport) -> String {
+    let repairs: String = verified.repairs.iter().map(|repair| format!("{repair}\n")).collect();
     format!(
-        "node {} has {} rows as of entry {}, and all data on its disk passed verification",
+        "{repairs}node {} has {} rows as of entry {}, and all data on its disk passed verification",
         verified.name,
         output::grouped(verified.rows),
         output::grouped(verified.index)

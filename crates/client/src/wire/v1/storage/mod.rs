@@ -8,4 +8,4 @@ mod snapshot;
 pub use backup::{BackupJobs, BackupStatus, Resumed};
 pub use copy::{CopiedSnapshot, CopyRecord, EntriesParameters};
 pub use entry::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
-pub use snapshot::{ChunkParameters, SnapshotFile, SnapshotRecord, VerifyRecord};
+pub use snapshot::{ChunkParameters, SnapshotFile, SnapshotRecord, VerifyRecord, VerifyReport};

@@ -49,3 +49,24 @@ pub struct VerifyRecord {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<String>,
 }
+
+/// The complete response to `POST /v1/verify`: the result of scanning all data on a node's disk and comparing it with the
+/// other members.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = VerifyRecord))]
+#[non_exhaustive]
+pub struct VerifyReport {
+    /// The node's name.
+    pub name: String,
+    /// The log index of the state that was verified.
+    pub index: u64,
+    /// The number of rows scanned.
+    pub rows: u64,
+    /// Human-readable descriptions of inconsistencies, one sentence each. They identify members whose data differs from
+    /// that of the others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub troubles: Vec<String>,
+    /// The damage that the check has repaired, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repairs: Vec<String>,
+}
