@@ -21,6 +21,7 @@ pub mod migration;
 mod outcome;
 mod ports;
 mod security;
+mod shared_map;
 mod state;
 mod streams;
 mod tables;
@@ -121,6 +122,7 @@ pub use security::model::certificates::{
 pub use security::model::change::ChangeAccess;
 pub use security::model::grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Right};
 pub use security::model::tls::{PlanSecurity, Security, SecurityChange};
+pub use shared_map::SharedMap;
 pub use state::catalog::history::HistoryId;
 pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Section};
 pub use state::checkpoint_meta::{CheckpointMeta, RowSums};

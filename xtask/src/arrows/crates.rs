@@ -80,9 +80,10 @@ const RESTRICTED_CRATES: [(&str, &[&str]); 9] = [
 ];
 
 /// The complete list of allowed dependencies of `machine`. None of them uses a clock, socket, file or thread.
-const MACHINE_MAY_USE: [&str; 6] = [
+const MACHINE_MAY_USE: [&str; 7] = [
     "bytes",
     "record-batch",
+    "rpds",
     "serde_json",
     "sha2",
     "thiserror",

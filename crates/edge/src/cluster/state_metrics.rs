@@ -34,7 +34,7 @@ pub(super) async fn text(api: &Api) -> String {
     let topics = api.topics.clone();
     let render = move || {
         let mut page = page(&*cluster);
-        let open = topics.map_or(0, |topics| topics.state().1.open_transactions.len());
+        let open = topics.map_or(0, |topics| topics.state().1.open_transactions.size());
         let help = "Open Kafka transactions in the cluster.";
         page.gauge("seachange_kafka_transactions_open", help).is(open);
         page.text()

@@ -43,9 +43,8 @@ struct Round {
     volumes: Vec<(String, Volume)>,
     /// The streams and their end offsets. A long poll waits for any of them to grow.
     ends: Vec<(String, Offset)>,
-    /// Whether any partition is compacted. Compacted partitions have no stream, so a long poll waits for the next
-    /// applied entry instead.
-    has_compacted: bool,
+    /// The same for compacted partitions, with the last stable offset before the end.
+    compacted_ends: Vec<(String, [Offset; 2])>,
     /// The unfinished downloads of offloaded records. A long poll waits for any of them.
     downloads: Vec<Pending<'static, ()>>,
     /// The downloaded blocks that were read. They stay in memory in case the round is repeated.
@@ -165,9 +164,11 @@ impl Connection {
             for download in round.downloads {
                 news.push(download);
             }
-            if round.has_compacted || news.is_empty() {
-                news.push(cluster.applied(applied.next()));
+            for (stream, seen) in round.compacted_ends {
+                news.push(topics.compacted_beyond(stream, seen));
             }
+            // A fetch without partitions waits for its deadline.
+            news.push(Box::pin(std::future::pending()));
             let grown = async {
                 news.next().await;
                 // Pause so that a result below `bytes_min` is not reread for every entry, and so that the loop does not
@@ -258,8 +259,11 @@ impl Connection {
         } else if from < end {
             round.backlog_bytes += broker.bytes_in(&stream, from..end);
         }
-        round.has_compacted |= is_compacted;
-        round.ends.push((stream, extent.end));
+        if is_compacted {
+            round.compacted_ends.push((stream, [stable_end, extent.end]));
+        } else {
+            round.ends.push((stream, extent.end));
+        }
         Ok(fetched)
     }
 

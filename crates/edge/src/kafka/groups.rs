@@ -36,7 +36,8 @@ impl Connection {
         if lists == Ok(true) && passes(&request.types, CLASSIC) {
             let (consumers, empty) = (self.broker.cluster.consumers(), Arc::<Group>::default());
             groups.extend(consumers.iter().map(|(_, name, _)| (name.to_owned(), empty.clone())));
-            groups.extend(BTreeMap::clone(&self.broker.topics.state().1.groups));
+            let stored = self.broker.topics.state().1.groups;
+            groups.extend(stored.iter().map(|(name, group)| (name.clone(), group.clone())));
         }
         let phases = [Phase::Empty, Phase::Joining, Phase::Assigning, Phase::Stable].map(state_of);
         let states = Vec::from_iter(phases.into_iter().filter(|state| passes(&request.states, state)));

@@ -136,7 +136,7 @@ impl Connection {
         let clock = &self.broker.environment.clock;
         let deadline = clock.now() + self.broker.limits.request_time_max;
         for query in request.groups.into_iter().filter(|it| seen.insert(it.group.clone())) {
-            // A small request can name many groups, and each lookup visits every partition that has offsets.
+            // A small request can name many groups.
             super::yield_now().await;
             response.groups.push(if clock.now() <= deadline {
                 fetch(query)

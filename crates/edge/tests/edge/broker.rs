@@ -150,7 +150,7 @@ async fn coordinator_catches_up_before_evicting() {
         let lags = !cluster.state.lock().confirmations.is_empty();
         let name = if lags { "stale" } else { "current" };
         let mut state = State::default();
-        Arc::make_mut(&mut state.groups).insert(name.into(), Arc::new(group));
+        state.groups.insert(name.into(), Arc::new(group));
         state
     };
     connect(&fake, groups).await;

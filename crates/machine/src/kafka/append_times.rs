@@ -57,7 +57,10 @@ impl ApplyContext<'_, '_> {
 
     fn save_append_times(&mut self, stream: &str, times: AppendTimes) -> Result<(), StateError> {
         self.put(&Kind::AppendTimes.key(&[stream.as_bytes()]), &times)?;
-        Arc::make_mut(&mut self.machine.kafka.append_times).insert(stream.to_owned(), Arc::new(times));
+        self.machine
+            .kafka
+            .append_times
+            .insert(stream.to_owned(), Arc::new(times));
         Ok(())
     }
 
@@ -65,7 +68,7 @@ impl ApplyContext<'_, '_> {
         if !self.machine.kafka.append_times.contains_key(stream) {
             return Ok(());
         }
-        Arc::make_mut(&mut self.machine.kafka.append_times).remove(stream);
+        self.machine.kafka.append_times.remove(stream);
         self.delete(&Kind::AppendTimes.key(&[stream.as_bytes()]))
     }
 }

@@ -4,8 +4,6 @@
 //! A transaction's marker is a row too. Compaction stops at the first open transaction, deletes aborted records, and
 //! turns committed ones into ordinary records. It can then treat the marker like a tombstone.
 
-use std::sync::Arc;
-
 use super::cleaning::Expiry;
 use super::model::state::Extent;
 use super::rows::{Kind, Page, number_in, scan};
@@ -14,6 +12,9 @@ use crate::log::codec::Codec;
 use crate::migration::model::topics::CopiedRecord;
 use crate::state::system::{KAFKA_TABLE, decode};
 use crate::{Catalog, Digest, Feature, Offset, Row, StateError, StateRead, TimeMs, variants};
+
+/// The usual size of a row without its key, value and headers.
+const ROW_OVERHEAD_BYTES: usize = 32;
 
 /// The stored form of a record. The variant number is the format version.
 pub(super) enum Stored {
@@ -268,8 +269,10 @@ impl ApplyContext<'_, '_> {
     }
 
     fn insert(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
-        extent.bytes += bytes_of(&stored.record);
-        let row = Stored::new(stored.appended, stored.record, stored.role).to_bytes();
+        let bytes = bytes_of(&stored.record);
+        extent.bytes += bytes;
+        let mut row = Vec::with_capacity(bytes as usize + ROW_OVERHEAD_BYTES);
+        Stored::new(stored.appended, stored.record, stored.role).encode(&mut row);
         self.toggle_in_digest(stream, stored.offset, &row);
         self.write(&record_key(stream, stored.offset), Some(Row::system(row)))
     }
@@ -326,7 +329,7 @@ impl ApplyContext<'_, '_> {
         }
         if is_visible {
             if let Some(older) = self.get(&key)? {
-                self.remove(stream, extent, older)?;
+                self.remove_row(stream, extent, older)?;
             }
             self.put(&key, &offset)?;
         }
@@ -383,18 +386,25 @@ impl ApplyContext<'_, '_> {
     }
 
     fn remove(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<(), StateError> {
+        if let Some(record) = self.remove_row(stream, extent, offset)? {
+            let newest = newest_key(stream, &record);
+            if self.get(&newest)? == Some(offset) {
+                self.delete(&newest)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes and returns a record, but leaves the row that refers to its key's newest offset.
+    fn remove_row(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<Option<Record>, StateError> {
         let key = record_key(stream, offset);
         let Some(row) = self.world.txn.get(KAFKA_TABLE, &key)? else {
-            return Ok(());
+            return Ok(None);
         };
         let record = decode::<Stored>(&key, &row.document)?.at(offset).record;
         self.toggle_in_digest(stream, offset, &row.document);
         extent.bytes = extent.bytes.saturating_sub(bytes_of(&record));
-        let newest = newest_key(stream, &record);
-        if self.get(&newest)? == Some(offset) {
-            self.delete(&newest)?;
-        }
-        self.delete(&key)
+        self.delete(&key).and(Ok(Some(record)))
     }
 
     /// Returns the time from which `retention.ms` counts for a record.
@@ -422,7 +432,7 @@ impl ApplyContext<'_, '_> {
             extent.dirty = first.map(|first| (first.offset, first.appended));
         }
         if extent.oldest.is_none() && extent.topic(&self.machine.catalog).is_none() {
-            Arc::make_mut(&mut self.machine.kafka.extents).remove(stream);
+            self.machine.kafka.extents.remove(stream);
             self.delete_digest(stream)?;
             return self.delete(&Kind::Extent.key(&[stream.as_bytes()]));
         }
@@ -431,7 +441,8 @@ impl ApplyContext<'_, '_> {
 
     pub(super) fn save_extent(&mut self, stream: &str, extent: Extent) -> Result<(), StateError> {
         self.put(&Kind::Extent.key(&[stream.as_bytes()]), &extent)?;
-        Arc::make_mut(&mut self.machine.kafka.extents).insert(stream.to_owned(), extent);
+        self.machine.kafka.extents.insert(stream.to_owned(), extent);
+        self.machine.changed_partitions.insert(stream.to_owned());
         self.save_digest(stream)
     }
 }

@@ -29,17 +29,18 @@ impl ApplyContext<'_, '_> {
     /// Starts the digest of a partition that has no records.
     pub(super) fn begin_digest(&mut self, stream: &str) {
         if self.machine.catalog.has(Feature::VerifiedMigrations) {
-            Arc::make_mut(&mut self.machine.kafka.digests).insert(stream.to_owned(), PartitionDigest::default());
+            self.machine
+                .kafka
+                .digests
+                .insert(stream.to_owned(), PartitionDigest::default());
         }
     }
 
     /// Adds a stored record to the digest, or removes it if the digest includes it. The digest is saved with the
     /// extent.
     pub(super) fn toggle_in_digest(&mut self, stream: &str, offset: Offset, row: &[u8]) {
-        let digests = &mut self.machine.kafka.digests;
-        let covers = |digest: &PartitionDigest| digest.backfill_from.is_none_or(|from| offset < from);
-        if digests.get(stream).is_some_and(covers)
-            && let Some(digest) = Arc::make_mut(digests).get_mut(stream)
+        if let Some(digest) = self.machine.kafka.digests.get_mut(stream)
+            && digest.backfill_from.is_none_or(|from| offset < from)
         {
             digest.hash ^= xxh3_128_with_seed(row, offset.0);
         }
@@ -69,17 +70,17 @@ impl ApplyContext<'_, '_> {
             (rows, bytes) = (rows + 1, bytes + row.document.len());
             true
         })?;
-        Arc::make_mut(&mut self.machine.kafka.digests).insert(stream.to_owned(), digest);
+        self.machine.kafka.digests.insert(stream.to_owned(), digest);
         self.index_times(stream, times)?;
         self.save_digest(stream)
     }
 
     /// Adds the next records to a partition's time index.
     pub(super) fn index_times(&mut self, stream: &str, times: Vec<(Offset, TimeMs)>) -> Result<(), StateError> {
-        let indexes = Arc::make_mut(&mut self.machine.kafka.time_indexes);
-        let index = indexes.entry(stream.into()).or_default();
-        Arc::make_mut(index).extend(times);
-        let index = index.clone();
+        let index = self.machine.kafka.time_indexes.update(stream, |index| {
+            Arc::make_mut(index).extend(times);
+            index.clone()
+        });
         self.put(&Kind::TimeIndex.key(&[stream.as_bytes()]), &*index)
     }
 
@@ -94,8 +95,8 @@ impl ApplyContext<'_, '_> {
         if !self.machine.kafka.digests.contains_key(stream) {
             return Ok(());
         }
-        Arc::make_mut(&mut self.machine.kafka.digests).remove(stream);
-        Arc::make_mut(&mut self.machine.kafka.time_indexes).remove(stream);
+        self.machine.kafka.digests.remove(stream);
+        self.machine.kafka.time_indexes.remove(stream);
         self.delete(&Kind::TimeIndex.key(&[stream.as_bytes()]))?;
         self.delete(&Kind::Digest.key(&[stream.as_bytes()]))
     }

@@ -91,9 +91,9 @@ impl ApplyContext<'_, '_> {
         let is_one_more = if self.machine.catalog.has(Feature::GroupLimits) {
             let is_active = |group: &Group| !group.members.is_empty();
             let active = || groups.values().filter(|group| is_active(group)).count();
-            is_active(group) && !before.is_some_and(is_active) && groups.len() >= max && active() >= max
+            is_active(group) && !before.is_some_and(is_active) && groups.size() >= max && active() >= max
         } else {
-            before.is_none() && groups.len() >= max
+            before.is_none() && groups.size() >= max
         };
         let reason = if is_one_more {
             format!("the cluster has reached the limit of {max} consumer groups")
@@ -277,7 +277,7 @@ impl ApplyContext<'_, '_> {
             group.due = self.expire_in(ms, &Expiry::Group { name: name.to_owned() })?;
         }
         self.put(&Kind::Group.key(&[name.as_bytes()]), &group)?;
-        Arc::make_mut(&mut self.machine.kafka.groups).insert(name.to_owned(), Arc::new(group));
+        self.machine.kafka.groups.insert(name.to_owned(), Arc::new(group));
         Ok(())
     }
 
@@ -286,7 +286,7 @@ impl ApplyContext<'_, '_> {
         let streams = consumers.filter(|(stream, _)| with_offset_in(stream));
         let moves = streams.map(|(stream, _)| (stream.to_owned(), None)).collect();
         self.move_consumers(name, moves);
-        Arc::make_mut(&mut self.machine.kafka.groups).remove(name);
+        self.machine.kafka.groups.remove(name);
         self.delete(&Kind::Group.key(&[name.as_bytes()]))
     }
 }

@@ -113,6 +113,11 @@ impl Machine {
         &self.kafka
     }
 
+    /// Returns the partitions whose extent or transactions in [`State`] have changed since the last call.
+    pub fn take_changed_partitions(&mut self) -> std::collections::BTreeSet<String> {
+        std::mem::take(&mut self.changed_partitions)
+    }
+
     /// Checks that the code for all of an entry's commands is available. No part of the entry may be applied before
     /// that.
     pub(crate) fn require_kafka(&self, requests: &[Request], world: &mut World<'_>) -> Result<(), Stop> {

@@ -11,7 +11,7 @@ use super::model::transaction::Transaction;
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Row, StateError, StateRead, TableId, limits};
+use crate::{Row, SharedMap, StateError, StateRead, TableId, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
@@ -50,7 +50,8 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn key(self, parts: &[&[u8]]) -> Vec<u8> {
-        let mut key = vec![self as u8];
+        let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part.len()).sum::<usize>());
+        key.push(self as u8);
         parts.iter().for_each(|part| key.extend_from_slice(part));
         key
     }
@@ -59,14 +60,14 @@ impl Kind {
 impl State {
     pub(crate) fn load(rows: &dyn StateRead) -> Result<State, StateError> {
         Ok(State {
-            time_indexes: Arc::new(shared(by_name(rows, Kind::TimeIndex)?)),
-            open_transactions: Arc::new(shared(open_transactions(rows)?)),
-            partition_transactions: Arc::new(shared(by_name(rows, Kind::PartitionTransactions)?)),
+            time_indexes: shared(by_name(rows, Kind::TimeIndex)?),
+            open_transactions: shared(open_transactions(rows)?),
+            partition_transactions: shared(by_name(rows, Kind::PartitionTransactions)?),
             brokers: Arc::new(read(rows, &Kind::Brokers.key(&[]))?.unwrap_or_default()),
-            groups: Arc::new(shared(by_name(rows, Kind::Group)?)),
-            append_times: Arc::new(shared(by_name(rows, Kind::AppendTimes)?)),
-            extents: Arc::new(by_name(rows, Kind::Extent)?),
-            digests: Arc::new(by_name(rows, Kind::Digest)?),
+            groups: shared(by_name(rows, Kind::Group)?),
+            append_times: shared(by_name(rows, Kind::AppendTimes)?),
+            extents: by_name(rows, Kind::Extent)?.into_iter().collect(),
+            digests: by_name(rows, Kind::Digest)?.into_iter().collect(),
             expiry_next: super::cleaning::expiry_next(rows)?,
         })
     }
@@ -86,7 +87,7 @@ fn read<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateEr
     row.map(|row| decode(key, &row.document)).transpose()
 }
 
-fn shared<K: From<String> + Ord, T>(values: BTreeMap<String, T>) -> BTreeMap<K, Arc<T>> {
+fn shared<K: From<String> + Ord, T>(values: BTreeMap<String, T>) -> SharedMap<K, Arc<T>> {
     values
         .into_iter()
         .map(|(name, value)| (name.into(), Arc::new(value)))

@@ -45,6 +45,10 @@ pub trait Topics: Send + Sync {
     fn prefetch(&self, _stream: &str, _from: Offset) -> Option<Prefetch> {
         None
     }
+    /// Waits until the last stable offset or the end of a compacted partition differs from `seen`.
+    fn compacted_beyond(&self, _stream: String, _seen: [Offset; 2]) -> Pending<'_, ()> {
+        Box::pin(std::future::pending())
+    }
     /// Estimates the size of the records from `from` to the end of a stream.
     fn bytes_from(&self, stream: &str, from: Offset) -> u64;
     /// Returns the aborted transactions that overlap `offsets`, in the order of their markers.

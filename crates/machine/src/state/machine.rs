@@ -1,6 +1,6 @@
 //! The state machine: all state that the log determines, as of one index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::effects::Effects;
@@ -67,6 +67,8 @@ pub struct Machine {
     pub(crate) consumers: ConsumerStore,
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
+    /// See [`Machine::take_changed_partitions`].
+    pub(crate) changed_partitions: BTreeSet<String>,
     pub(crate) tiering: Arc<crate::tiering::model::State>,
     /// Caches the summary row of the call table.
     pub(crate) calls: Arc<crate::calls::model::State>,

@@ -316,9 +316,11 @@ impl Applier {
             parked,
             ..AppliedSummary::of(&guard.machine, correction)
         };
+        let changed_partitions = guard.machine.take_changed_partitions();
         drop(guard);
         if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
             self.applied_state.publish(summary);
+            self.applied_state.partition_waits.wake(&changed_partitions);
             for (responder, reply) in replies {
                 responder.send(|| reply);
             }

@@ -28,6 +28,16 @@ impl Topics for Handle {
         self.streams.extent(stream).or_else(compacted).unwrap_or_default()
     }
 
+    fn compacted_beyond(&self, stream: String, seen: [Offset; 2]) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let has_moved = || {
+                let extent = self.extent(&stream);
+                [self.state().1.stable_end(&stream, &extent), extent.end] != seen
+            };
+            self.applied_state.partition_waits.until(&stream, has_moved).await;
+        })
+    }
+
     fn near(&self, stream: &str, time: TimeMs) -> Offset {
         self.streams
             .near(stream, time)

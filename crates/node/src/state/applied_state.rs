@@ -13,6 +13,7 @@ use store::state::Correction;
 
 use super::apply_activity::ApplyActivity;
 use super::cluster_reports::ClusterReports;
+use super::partition_waits::PartitionWaits;
 use super::pending_digest::PendingDigest;
 use super::progress::Progress;
 use super::quarantine::truncate_reason;
@@ -117,6 +118,7 @@ pub struct AppliedState {
     pub cluster_reports: ClusterReports,
     pub activity: ApplyActivity,
     pub rounds: Rounds,
+    pub partition_waits: PartitionWaits,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,
@@ -179,7 +181,7 @@ impl AppliedState {
     /// take the records of an open or aborted transaction for committed ones.
     pub fn publish_partition_transactions(&self, kafka: &machine::kafka::State) {
         let current = &kafka.partition_transactions;
-        if !Arc::ptr_eq(&self.summary.read().kafka.partition_transactions, current) {
+        if !self.summary.read().kafka.partition_transactions.ptr_eq(current) {
             self.summary.write().kafka.partition_transactions = current.clone();
         }
     }

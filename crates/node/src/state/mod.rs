@@ -6,6 +6,7 @@ pub(crate) mod buffer_limits;
 pub(crate) mod clocks;
 pub(crate) mod cluster_reports;
 pub(crate) mod lifecycle;
+mod partition_waits;
 pub(crate) mod pending_digest;
 pub(crate) mod progress;
 pub(crate) mod quarantine;

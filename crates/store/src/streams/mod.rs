@@ -76,6 +76,8 @@ pub struct Streams {
     starts: Arc<BTreeMap<String, Offset>>,
     /// Whether the start offsets or the evictions have changed since the last checkpoint captured them.
     starts_changed: bool,
+    /// Whether `starts` has changed since the last flush.
+    has_unpublished_starts: bool,
     offloaded: Arc<Offloaded>,
     /// Whether `offloaded` has changed since the last flush.
     offloaded_changed: bool,
@@ -191,6 +193,7 @@ impl Streams {
             listed: Arc::default(),
             postponed: Trimmed::default(),
             starts_changed: false,
+            has_unpublished_starts: false,
             offloaded: offloaded.clone(),
             offloaded_changed: false,
             forgotten: BTreeSet::new(),
@@ -308,7 +311,7 @@ impl Streams {
                 tail.flush(&*self.disk, &self.directory, &mut self.unsynced)?;
             }
         }
-        if self.starts_changed {
+        if std::mem::take(&mut self.has_unpublished_starts) {
             self.publish_starts();
         }
         // The starts come first, so that a reader never finds a retired segment missing from an untrimmed range.

@@ -94,7 +94,7 @@ impl Streams {
                 .extend(self.tails.remove(stream).map(|tail| tail.directory));
         }
         self.starts = starts.clone();
-        self.starts_changed = true;
+        (self.starts_changed, self.has_unpublished_starts) = (true, true);
     }
 
     /// Makes the start offsets visible to readers.

@@ -285,5 +285,5 @@ fn deleted_offset_creates_no_group() {
     if let GroupStep::Commit { offsets, .. } = &mut step {
         (offsets[0].offset, offsets[0].metadata) = (None, "ballast".into());
     }
-    assert_eq!((run.in_group(step), run.machine.kafka().groups.len()), (Ok(0), 0));
+    assert_eq!((run.in_group(step), run.machine.kafka().groups.size()), (Ok(0), 0));
 }

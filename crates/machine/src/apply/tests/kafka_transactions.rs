@@ -266,12 +266,12 @@ fn timeout_aborts_and_fences() {
     let (mut run, producer) = Run::transactional();
     run.write_in(producer, 0, "a", "k=1").unwrap();
     run.clean_after(u64::from(TIMEOUT_MS) / 2);
-    assert_eq!(run.machine.kafka().open_transactions.len(), 1);
+    assert_eq!(run.machine.kafka().open_transactions.size(), 1);
     run.time += u64::from(TIMEOUT_MS);
     assert_eq!(run.end(producer, true, false), Err(Code::PRODUCER_FENCED));
     run.clean_after(0);
     assert_eq!(
-        (run.committed("a"), run.machine.kafka().open_transactions.len()),
+        (run.committed("a"), run.machine.kafka().open_transactions.size()),
         (".".into(), 0)
     );
     assert_eq!(run.end(producer, true, true), Err(Code::PRODUCER_FENCED));

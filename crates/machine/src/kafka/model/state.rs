@@ -1,13 +1,12 @@
 //! The in-memory state of groups and partitions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::brokers::Brokers;
 use super::group::Group;
 use super::time_index::TimeIndex;
 use super::transaction::{PartitionTransactions, Transaction};
-use crate::{Index, Offset, TimeMs, record};
+use crate::{Index, Offset, SharedMap, TimeMs, record};
 
 /// The precision of the upper bounds. A bound exceeds the true append time by at most the record's age divided by this
 /// value, or by the length of a new window.
@@ -116,19 +115,19 @@ impl PartitionDigest {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
     /// The consumer groups, by name.
-    pub groups: Arc<BTreeMap<String, Arc<Group>>>,
+    pub groups: SharedMap<String, Arc<Group>>,
     /// The compacted partitions that have been written to, by stream.
-    pub extents: Arc<BTreeMap<String, Extent>>,
+    pub extents: SharedMap<String, Extent>,
     /// The append times of the uncompacted partitions of plain topics, by stream.
-    pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
+    pub append_times: SharedMap<String, Arc<AppendTimes>>,
     /// The digests of the compacted partitions, by stream.
-    pub(crate) digests: Arc<BTreeMap<String, PartitionDigest>>,
+    pub(crate) digests: SharedMap<String, PartitionDigest>,
     /// The time indexes of the compacted partitions, by stream. Each covers the same records as the digest.
-    pub(crate) time_indexes: Arc<BTreeMap<Arc<str>, Arc<TimeIndex>>>,
+    pub(crate) time_indexes: SharedMap<Arc<str>, Arc<TimeIndex>>,
     /// The open transactions, by transactional id.
-    pub open_transactions: Arc<BTreeMap<Arc<str>, Arc<Transaction>>>,
+    pub open_transactions: SharedMap<Arc<str>, Arc<Transaction>>,
     /// The partitions that have open or aborted transactions, by stream.
-    pub partition_transactions: Arc<BTreeMap<Arc<str>, Arc<PartitionTransactions>>>,
+    pub partition_transactions: SharedMap<Arc<str>, Arc<PartitionTransactions>>,
     pub brokers: Arc<Brokers>,
     pub(crate) expiry_next: Option<TimeMs>,
 }

@@ -282,7 +282,7 @@ impl ApplyContext<'_, '_> {
     fn opened(&self, mut transaction: Transaction) -> Result<Transaction, KafkaError> {
         if transaction.status != TransactionStatus::Open {
             let max = limits::TRANSACTIONS_OPEN_MAX;
-            if self.machine.kafka.open_transactions.len() >= max {
+            if self.machine.kafka.open_transactions.size() >= max {
                 let reason = format!("the cluster has reached the limit of {max} open transactions");
                 return Err(Code::CONCURRENT_TRANSACTIONS.with_reason(reason));
             }

@@ -147,11 +147,14 @@ impl ApplyContext<'_, '_> {
         // The index of open transactions spares a starting node the scan of all ids.
         let index_key = Kind::OpenTransaction.key(&[id.as_bytes()]);
         if transaction.status == TransactionStatus::Open {
-            Arc::make_mut(&mut self.machine.kafka.open_transactions).insert(id.into(), Arc::new(transaction));
+            self.machine
+                .kafka
+                .open_transactions
+                .insert(id.into(), Arc::new(transaction));
             return if was_open { Ok(()) } else { self.put(&index_key, &true) };
         }
         if was_open {
-            Arc::make_mut(&mut self.machine.kafka.open_transactions).remove(id);
+            self.machine.kafka.open_transactions.remove(id);
             self.delete(&index_key)?;
         }
         Ok(())

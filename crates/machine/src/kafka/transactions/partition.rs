@@ -197,12 +197,16 @@ impl ApplyContext<'_, '_> {
 
     fn save_partition(&mut self, stream: &str, partition: PartitionTransactions) -> Result<(), StateError> {
         let key = Kind::PartitionTransactions.key(&[stream.as_bytes()]);
+        self.machine.changed_partitions.insert(stream.to_owned());
         if partition == PartitionTransactions::default() {
-            Arc::make_mut(&mut self.machine.kafka.partition_transactions).remove(stream);
+            self.machine.kafka.partition_transactions.remove(stream);
             return self.delete(&key);
         }
         self.put(&key, &partition)?;
-        Arc::make_mut(&mut self.machine.kafka.partition_transactions).insert(stream.into(), Arc::new(partition));
+        self.machine
+            .kafka
+            .partition_transactions
+            .insert(stream.into(), Arc::new(partition));
         Ok(())
     }
 }

@@ -1,11 +1,12 @@
 //! Named consumers. The position of each stream reader is replicated, so any node can return it.
 
+mod consumers;
 pub(crate) mod spaces;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+pub use self::consumers::Consumers;
 use self::spaces::Spaces;
 use crate::log::codec::Codec;
 use crate::state::system::{self, CONSUMER_PREFIX};
@@ -20,86 +21,6 @@ pub struct Consumer {
     pub committed: TimeMs,
 }
 record!(Consumer { offset, committed });
-
-/// All consumers of a cluster, as of one index.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Consumers {
-    /// The consumers by stream and name. The inner maps are reference-counted, because each commit clones the
-    /// `Consumers` value that was last published to the node.
-    by_stream: BTreeMap<Arc<str>, Arc<BTreeMap<String, Consumer>>>,
-}
-
-impl Consumers {
-    /// Returns the consumer `name` of `stream`.
-    #[must_use]
-    pub fn get(&self, stream: &str, name: &str) -> Option<Consumer> {
-        self.by_stream.get(stream)?.get(name).copied()
-    }
-
-    /// Returns the stream, name and position of every consumer, ordered by stream and name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
-        self.by_stream.iter().flat_map(|(stream, consumers)| {
-            consumers
-                .iter()
-                .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
-        })
-    }
-
-    /// Like [`Consumers::iter`], but starts after the consumer `name` of the stream `first`.
-    pub(crate) fn iter_after<'c>(
-        &'c self,
-        first: &'c str,
-        name: &'c str,
-    ) -> impl Iterator<Item = (&'c str, &'c str, Consumer)> {
-        self.by_stream
-            .range::<str, _>((Included(first), Unbounded))
-            .flat_map(move |(stream, consumers)| {
-                let start = if **stream == *first { Excluded(name) } else { Unbounded };
-                consumers
-                    .range::<str, _>((start, Unbounded))
-                    .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
-            })
-    }
-
-    /// Returns the consumers outside plain topics, whose partitions sort first.
-    pub fn of_streams(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
-        self.iter_after(":", "")
-    }
-
-    /// Returns the consumers called `name`, each with its stream. These are the offsets of a Kafka consumer group.
-    pub fn named(&self, name: &str) -> impl Iterator<Item = (&str, Consumer)> {
-        self.by_stream
-            .iter()
-            .filter_map(move |(stream, consumers)| Some((&**stream, *consumers.get(name)?)))
-    }
-
-    /// Returns the number of consumers, excluding consumers of plain topics.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.by_stream.values().map(|consumers| consumers.len()).sum::<usize>() - self.count_of_partitions()
-    }
-
-    pub(crate) fn count_of_partitions(&self) -> usize {
-        let partitions = self.by_stream.iter().filter(|(stream, _)| is_partition(stream));
-        partitions.map(|(_, consumers)| consumers.len()).sum()
-    }
-
-    /// Creates a consumer or replaces its position.
-    pub fn insert(&mut self, stream: &str, name: &str, consumer: Consumer) {
-        let of_stream = self.by_stream.entry(stream.into()).or_default();
-        Arc::make_mut(of_stream).insert(name.to_owned(), consumer);
-    }
-
-    /// Removes a consumer, if it exists.
-    pub fn remove(&mut self, stream: &str, name: &str) {
-        if let Some(of_stream) = self.by_stream.get_mut(stream) {
-            Arc::make_mut(of_stream).remove(name);
-            if of_stream.is_empty() {
-                self.by_stream.remove(stream);
-            }
-        }
-    }
-}
 
 /// A request to commit a consumer's offset.
 #[derive(Debug, Clone, Copy)]
@@ -192,10 +113,10 @@ impl ConsumerStore {
 
     /// Removes all consumers of a stream.
     pub(crate) fn remove_all(&mut self, stream: &str) {
-        for name in self.shared.by_stream.get(stream).cloned().unwrap_or_default().keys() {
+        for name in self.shared.of_stream(stream).cloned().unwrap_or_default().keys() {
             self.before_write(stream, name);
+            Arc::make_mut(&mut self.shared).remove(stream, name);
         }
-        Arc::make_mut(&mut self.shared).by_stream.remove(stream);
         self.release_space(stream);
     }
 

@@ -71,7 +71,7 @@ impl ConsumerStore {
     /// Returns a stream without consumers to the space that has its name, and empties that space.
     pub(super) fn release_space(&mut self, stream: &str) {
         self.spaces.remove(stream);
-        let outdated = self.inactive.by_stream.remove(stream).unwrap_or_default();
+        let outdated = self.inactive.replace_all(stream, None).unwrap_or_default();
         self.dirty
             .extend(outdated.keys().map(|name| (stream.to_owned(), name.clone())));
     }
@@ -98,15 +98,11 @@ impl ConsumerStore {
 
     /// Replaces a stream's consumers with those in `space`. With `merges`, those that have no replacement are retained.
     pub(crate) fn assign_space(&mut self, stream: &str, space: String, merges: bool) {
-        let (copies, active) = (
-            self.inactive.by_stream.remove(&*space),
-            &mut Arc::make_mut(&mut self.shared).by_stream,
-        );
-        let own = match copies {
-            Some(copies) => active.insert(stream.into(), copies),
-            None if merges || !active.contains_key(stream) => return,
-            None => active.remove(stream),
-        };
+        let copies = self.inactive.replace_all(&space, None);
+        if copies.is_none() && (merges || self.shared.of_stream(stream).is_none()) {
+            return;
+        }
+        let own = Arc::make_mut(&mut self.shared).replace_all(stream, copies);
         let previous = self.spaces.remove(stream).unwrap_or_else(|| stream.to_owned());
         self.spaces.by_stream.insert(stream.to_owned(), space.clone());
         self.spaces.streams.insert(space, stream.to_owned());
@@ -116,7 +112,9 @@ impl ConsumerStore {
                 self.put(stream, name, *consumer);
             }
         }
-        self.inactive.by_stream.extend(own.map(|own| (previous.into(), own)));
+        if own.is_some() {
+            self.inactive.replace_all(&previous, own);
+        }
     }
 
     /// Deletes up to `count` inactive consumers. Returns whether there were any.

@@ -442,7 +442,10 @@ fn switch_repeatedly(level: Level) {
         assert_eq!(send(&mut new, first + 4), Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert_eq!(new.range_of("t"), (0, base + 2));
         assert_eq!(new.committed_offset("g"), Some(base));
-        let counts = (new.machine.kafka().groups.len(), new.machine.consumers().iter().count());
+        let counts = (
+            new.machine.kafka().groups.size(),
+            new.machine.consumers().iter().count(),
+        );
         assert_eq!((counts, new.machine.catalog().topics.len()), ((2, 2), 2));
         assert_eq!(
             new.migrate_topics_from(&mut old, &[]),
