@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka::messages::{
     AlterConfigs, AlterConfigsResponse, ConfigChange, DescribeConfigs, DescribeConfigsResponse, DescribedConfig,
-    DescribedResource, IncrementalAlterConfigs, Resource, Synonym,
+    DescribedResource, IncrementalAlterConfigs, NewConfig, Resource, Synonym,
 };
 use machine::kafka::{CONFIGS, Code, Config, ConfigValues, KafkaError, Source, Topic, TopicStep};
 use machine::{Catalog, NodeId, Setting, limits};
@@ -58,31 +58,46 @@ impl Connection {
 
     /// Replaces a topic's configuration. Configs that the request omits are reset to their defaults.
     pub(super) async fn alter_configs(&self, request: AlterConfigs) -> AlterConfigsResponse {
-        self.alter(request.resources, request.validate_only, |topic, configs| {
+        let mut first = BTreeMap::new();
+        let repeated = request
+            .resources
+            .iter()
+            .filter(|(it, configs)| *first.entry(it).or_insert(configs) != configs);
+        let conflicts = repeated.map(|(resource, _)| resource.clone()).collect();
+        self.alter(request.resources, conflicts, request.validate_only, |topic, configs| {
+            let set = |NewConfig { name, value }| ConfigChange {
+                name,
+                operation: SET,
+                value,
+            };
             let unset = topic.configs.keys().map(|name| (name.clone(), None));
             Ok(unset
-                .chain(configs.into_iter().map(|config| (config.name, config.value)))
+                .chain(all_changed(topic, configs.into_iter().map(set).collect())?)
                 .collect())
         })
         .await
     }
 
     pub(super) async fn incremental_alter_configs(&self, request: IncrementalAlterConfigs) -> AlterConfigsResponse {
-        self.alter(request.resources, request.validate_only, |topic, changes| {
-            changes.into_iter().map(|change| changed(topic, change)).collect()
-        })
-        .await
+        self.alter(request.resources, BTreeSet::new(), request.validate_only, all_changed)
+            .await
     }
 
     async fn alter<T>(
         &self,
         resources: Vec<(Resource, T)>,
+        conflicts: BTreeSet<Resource>,
         validate_only: bool,
         changes: fn(&Topic, T) -> Changes,
     ) -> AlterConfigsResponse {
         let mut response = AlterConfigsResponse::default();
         for (resource, requested) in resources {
             let done = async {
+                if conflicts.contains(&resource) {
+                    return Err(
+                        Code::INVALID_REQUEST.with_reason("the request has two configurations for the resource")
+                    );
+                }
                 if resource.kind != TOPIC {
                     return Err(Code::INVALID_REQUEST.with_reason(
                         "only topics can be configured through the Kafka protocol: use seachange settings for \
@@ -103,11 +118,25 @@ impl Connection {
     }
 }
 
+fn all_changed(topic: &Topic, changes: Vec<ConfigChange>) -> Changes {
+    let mut all = BTreeMap::new();
+    for change in changes {
+        let (name, value) = changed(topic, change)?;
+        if *all.entry(name).or_insert(value.clone()) != value {
+            return Err(Code::INVALID_REQUEST.with_reason("the request has two values for one config"));
+        }
+    }
+    Ok(all)
+}
+
 fn changed(
     topic: &Topic,
     ConfigChange { name, operation, value }: ConfigChange,
 ) -> Result<(String, Option<String>), KafkaError> {
     match operation {
+        SET if value.is_none() && topic.configs.contains_key(&name) => {
+            Err(Code::INVALID_REQUEST.with_reason(format!("{name} cannot be null: delete it to restore the default")))
+        }
         SET => Ok((name, value)),
         DELETE => Ok((name, None)),
         APPEND | SUBTRACT if name == Config::POLICY.name => {

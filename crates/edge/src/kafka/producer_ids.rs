@@ -29,6 +29,10 @@ const FENCED_SINCE: i16 = 4;
 impl Connection {
     pub(super) async fn init_producer_id(&self, header: &Header, request: InitProducerId) -> InitProducerIdResponse {
         let (code, producer) = match request.transactional_id.filter(|id| !id.is_empty()) {
+            // Treating this request as that of a new producer would fence the current one.
+            Some(_) if request.current.id < 0 && request.current != Default::default() => {
+                (Code::INVALID_REQUEST, Err(Code::INVALID_REQUEST.into()))
+            }
             Some(id) => {
                 let step = TransactionStep::Init {
                     timeout_ms: request.timeout_ms.try_into().unwrap_or(0),

@@ -8,7 +8,7 @@ use kafka::messages::{
     DeleteRecords, DeleteRecordsResponse, DeleteTopics, DeleteTopicsResponse, DeletedTopic, Outcome, TopicToDelete,
     Trimmed,
 };
-use machine::kafka::{ChangeTopic, Code, KafkaError, Topic, TopicStep};
+use machine::kafka::{ChangeTopic, Code, Config, KafkaError, Topic, TopicStep};
 use machine::{Body, Catalog, Decision, Index, Offset, Setting};
 
 use super::configs::topic_configs;
@@ -78,6 +78,9 @@ impl Connection {
         let change = prepare(change, &catalog);
         change.precheck(&catalog).map_err(refusal)?;
         let topic = change.outcome(&catalog, Index(0)).map_err(refusal)?;
+        if matches!(change.step, TopicStep::Trim { .. }) && !topic.text(Config::POLICY).contains("delete") {
+            return Err(Code::POLICY_VIOLATION.with_reason("the topic's cleanup.policy does not include delete"));
+        }
         ChangeTopic::check_policy(&catalog, &topic, |stream| self.broker.topics.extent(stream).end).map_err(refusal)?;
         if !validate_only {
             self.control(Body::ChangeTopic(change)).await?;
@@ -154,7 +157,11 @@ impl Connection {
                     Some(name) => name,
                     missing => missing.insert(self.broker.topic_names.name(&catalog, id)?),
                 };
-                id = id_of_topic(&catalog, name).unwrap_or_default();
+                let current = id_of_topic(&catalog, name).unwrap_or_default();
+                if id != kafka::Uuid::default() && id != current {
+                    return Err(Code::INVALID_REQUEST.with_reason("the topic of that name has another id"));
+                }
+                id = current;
                 self.change_topic(name, TopicStep::Delete, false).await
             };
             let Outcome { code, message } = deleted.await.into();
@@ -170,7 +177,11 @@ impl Connection {
 
     pub(super) async fn delete_records(&self, request: DeleteRecords) -> DeleteRecordsResponse {
         let mut response = DeleteRecordsResponse::default();
-        for (topic, &(partition, before)) in flat(&request.topics) {
+        let requested = flat(&request.topics);
+        // As in Kafka, only the last offset of a repeated partition counts.
+        let last: BTreeMap<_, _> = requested.iter().map(|(topic, it)| ((*topic, it.0), it.1)).collect();
+        for (topic, &(partition, _)) in requested {
+            let before = last[&(topic, partition)];
             let start = self.trim(topic, partition, before).await;
             let trimmed = Trimmed {
                 partition,

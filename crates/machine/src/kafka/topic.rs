@@ -63,6 +63,17 @@ impl ChangeTopic {
             let reason = format!("the topic name {name} is reserved for {owner}: choose another name");
             return Err(refused("topic_invalid", reason));
         }
+        let lags = [Config::COMPACTION_LAG_MS, Config::COMPACTION_LAG_MS_MAX];
+        if let TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. } = &self.step
+            && lags.iter().any(|lag| configs.contains_key(lag.name))
+            && let Ok(topic) = self.outcome(catalog, Index(0))
+            && topic.is_compacted()
+            && topic.configs.contains_key(lags[0].name)
+            && topic.compaction_lag_ms(catalog) < topic.number(lags[0])
+        {
+            let reason = "min.compaction.lag.ms exceeds max.compaction.lag.ms, so records would be deleted too early";
+            return Err(refused("topic_config_invalid", reason));
+        }
         Ok(())
     }
 
