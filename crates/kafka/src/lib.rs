@@ -3,6 +3,7 @@
 //! This crate only encodes and decodes. It performs no I/O and implements no broker logic. It never allocates on the
 //! basis of a length field before the corresponding bytes are present.
 
+mod acl;
 mod api;
 mod api_names;
 pub mod batch;

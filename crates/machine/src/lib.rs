@@ -113,6 +113,7 @@ pub use security::model::access::{
     ANONYMOUS, AUDIT_STREAM, Access, Caller, DOCUMENTS_ABOUT, Holder, OWNER, Requester, ScramKeys, ScramSha512Keys,
     Token, TokenId, Verdict,
 };
+pub use security::model::acl::{Acl, AclOperation, AclResource, RequiredAcl};
 pub use security::model::action::Action;
 pub use security::model::admission::{Admission, ChangeAdmission};
 pub use security::model::backups::{BackupKind, ReportBackupConfiguration, RequestBackup};

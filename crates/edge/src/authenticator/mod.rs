@@ -16,9 +16,7 @@ use std::sync::Arc;
 use client::wire::Code;
 use credentials::{Jwts, TlsReloader, TokenText};
 use environment::Environment;
-use machine::{
-    Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId, Verdict,
-};
+use machine::{Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, TimeMs, Token, TokenId, Verdict};
 
 use crate::codes::ApiError;
 use crate::principal::encode_principal;
@@ -197,7 +195,7 @@ impl Authenticator {
         }
         let access = &catalog.cluster.access;
         match access.evaluate(caller, permission) {
-            Verdict::Granted { .. } | Verdict::Owner => Ok(()),
+            Verdict::Granted { .. } | Verdict::Acl { .. } | Verdict::Owner => Ok(()),
             Verdict::Denied | Verdict::Revoked if access.required => Err(self.deny(client, permission, true)),
             // Authentication is optional, so allow the request and record the would-be denial. Anonymous clients are
             // sampled to limit the overhead.
@@ -218,7 +216,7 @@ impl Authenticator {
         let (catalog, caller) = (self.cluster.catalog(), principal.caller.as_ref());
         let access = &catalog.cluster.access;
         // A client without any right was already recorded by the route's check.
-        let lacks = access.evaluate(caller, &Action::to(Right::See)).is_allowed()
+        let lacks = access.evaluate(caller, &Action::to_connect()).is_allowed()
             && !access.evaluate(caller, permission).is_allowed();
         if lacks {
             let now = TimeMs(self.environment.clock.wall_ms());
@@ -280,7 +278,7 @@ impl Authenticator {
         let access = &self.cluster.catalog().cluster.access;
         match access.evaluate(client.principal.caller.as_ref(), permission) {
             Verdict::Revoked => invalid_credentials(),
-            Verdict::Denied | Verdict::Granted { .. } | Verdict::Owner => {
+            Verdict::Denied | Verdict::Granted { .. } | Verdict::Acl { .. } | Verdict::Owner => {
                 permission_error(&client.principal, permission)
             }
         }
@@ -309,7 +307,7 @@ impl Authenticator {
     /// Returns whether the client has authenticated, or can proceed anonymously.
     pub fn is_admitted(&self, client: &AuthenticatedClient) -> bool {
         client.principal.caller.is_some()
-            || (!self.options.is_strict && self.cluster.catalog().allows(None, &Action::to(Right::See)))
+            || (!self.options.is_strict && self.cluster.catalog().allows(None, &Action::to_connect()))
     }
 
     /// Returns whether every request requires credentials.

@@ -8,7 +8,7 @@ use kafka::messages::{
     DescribedResource, IncrementalAlterConfigs, NewConfig, Resource, Synonym,
 };
 use machine::kafka::{CONFIGS, Code, Config, ConfigValues, KafkaError, Source, Topic, TopicStep};
-use machine::{Catalog, NodeId, Setting, limits};
+use machine::{Acl, AclOperation, AclResource, Action, Catalog, NodeId, Right, Setting, limits};
 
 use super::connection::Connection;
 
@@ -34,7 +34,17 @@ impl Connection {
             .retain(|(resource, _)| seen.insert((resource.kind, resource.name.clone())));
         let fresh = self.broker.fresh_for_admin().await;
         let resources = request.resources.into_iter().map(|(resource, names)| {
-            let found = fresh.clone().and_then(|catalog| configs_of(&catalog, &resource));
+            let found = fresh.clone().and_then(|catalog| {
+                let (kind, name, code) = match resource.kind {
+                    TOPIC => (AclResource::Topic, &*resource.name, Code::TOPIC_AUTHORIZATION_FAILED),
+                    _ => (AclResource::Cluster, Acl::CLUSTER, Code::CLUSTER_AUTHORIZATION_FAILED),
+                };
+                self.require(
+                    &Action::to(Right::See).or_acl(kind, name, &[AclOperation::DescribeConfigs]),
+                    code,
+                )?;
+                configs_of(&catalog, &resource)
+            });
             let (names, mut configs) = (names.unwrap_or_default(), found.clone().unwrap_or_default());
             configs.retain(|config| names.is_empty() || names.contains(&config.name));
             for config in configs.iter_mut().filter(|_| request.with_synonyms) {

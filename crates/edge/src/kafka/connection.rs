@@ -14,7 +14,7 @@ use kafka::limits::{REQUEST_BYTES_MAX, SIGN_IN_BYTES_MAX};
 use kafka::messages::ApiVersions;
 use kafka::{Api, Call, Header, Reader, Request, Wire};
 use machine::kafka::{Code, KafkaError, Operation, Source};
-use machine::{Action, Caller, Catalog, Right};
+use machine::{AclResource, Action, Caller, Catalog};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 
 use super::Broker;
@@ -227,7 +227,7 @@ impl Connection {
         Ok((!frame.has_remaining_mut()).then(|| frame.into_inner().into()))
     }
 
-    /// Authorizes, rate-limits and dispatches a request. A client without the `See` right can only negotiate versions
+    /// Authorizes, rate-limits and dispatches a request. A client without any right can only negotiate versions
     /// and authenticate.
     async fn admit(&mut self, header: Header, request: Request, bytes: usize) -> Result<Response, ConnectionError> {
         if Purpose::of(&request) == Purpose::Handshake {
@@ -239,7 +239,7 @@ impl Connection {
             ));
         }
         let (authenticator, catalog) = (&self.broker.authenticator, self.broker.cluster.catalog());
-        authenticator.require(&self.client, &Action::to(Right::See))?;
+        authenticator.require(&self.client, &Action::to_connect())?;
         authenticator.count_connection(&self.transport, &self.client)?;
         let permit = authenticator.quotas.acquire(&self.client, 1, bytes, &catalog).await?;
         Ok(Box::pin(self.dispatch(header, request).await.inspect(|_| drop(permit))))
@@ -308,6 +308,24 @@ impl Connection {
             .authenticator
             .require(&self.client, permission)
             .map_err(|refusal| otherwise.with_reason(refusal.0.detail))
+    }
+
+    /// Checks that the client may view a resource.
+    pub fn require_describe(&self, resource: AclResource, name: &str) -> Result<(), KafkaError> {
+        let code = match resource {
+            AclResource::Topic => Code::TOPIC_AUTHORIZATION_FAILED,
+            AclResource::Group => Code::GROUP_AUTHORIZATION_FAILED,
+            AclResource::Cluster => Code::CLUSTER_AUTHORIZATION_FAILED,
+            AclResource::TransactionalId => Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        };
+        self.require(&Action::to_describe(resource, name), code)
+    }
+
+    /// Returns whether a list includes a resource. An omission is not recorded as a denial.
+    pub fn may_describe(&self, resource: AclResource, name: &str) -> bool {
+        self.broker
+            .authenticator
+            .is_still_allowed(&self.client, &Action::to_describe(resource, name))
     }
 
     pub fn caller(&self) -> Option<&Caller> {

@@ -195,7 +195,7 @@ impl Connection {
 
     /// Authorizes a group operation and proposes it to the log.
     pub(super) async fn step(&self, group: &str, step: GroupStep) -> OperationResult {
-        self.require_group(group)?;
+        self.require(&step.required_permission(group), Code::GROUP_AUTHORIZATION_FAILED)?;
         let operation = Operation::Group {
             group: group.to_owned(),
             step,

@@ -9,10 +9,11 @@ use kafka::messages::{
     ListGroups, ListGroupsResponse, ListedGroup,
 };
 use machine::kafka::{Code, Group, GroupStep, Phase};
+use machine::{Acl, AclResource};
 
 use super::connection::Connection;
 use super::coordinator::as_coordinator;
-use super::{Broker, acls, distinct};
+use super::{Broker, distinct};
 
 /// The type of all groups.
 const CLASSIC: &str = "classic";
@@ -41,6 +42,8 @@ impl Connection {
         }
         let phases = [Phase::Empty, Phase::Joining, Phase::Assigning, Phase::Stable].map(state_of);
         let states = Vec::from_iter(phases.into_iter().filter(|state| passes(&request.states, state)));
+        let sees_all = self.may_describe(AclResource::Cluster, Acl::CLUSTER);
+        groups.retain(|name, _| sees_all || self.may_describe(AclResource::Group, name));
         groups.retain(|_, group| states.contains(&state_of(group.phase)));
         let listed = groups.into_iter().map(|(name, group)| ListedGroup {
             group: name,
@@ -58,6 +61,7 @@ impl Connection {
     pub(super) async fn describe_groups(&self, header: &Header, request: DescribeGroups) -> DescribeGroupsResponse {
         let fresh = self.broker.fresh().await.map_err(as_coordinator);
         let groups = distinct(request.groups).into_iter().map(|name| {
+            let fresh = fresh.clone().and(self.require_describe(AclResource::Group, &name));
             let mut described = match self.broker.group(&name) {
                 Some(group) if fresh.is_ok() => describe(&group),
                 Some(_) | None => DescribedGroup {
@@ -71,7 +75,7 @@ impl Connection {
                     (Code::GROUP_ID_NOT_FOUND, Some("the group does not exist".into()));
             }
             if request.with_operations {
-                described.operations = self.authorized_operations(acls::GROUP, &name);
+                described.operations = self.authorized_operations(AclResource::Group, &name);
             }
             described.group = name;
             described

@@ -11,13 +11,13 @@ use kafka::messages::{
 };
 use kafka::{Header, Uuid};
 use machine::kafka::{Code, KafkaError, Topic, TopicStep};
-use machine::{Feature, Index, NodeId, Setting};
+use machine::{AclResource, Feature, Index, NodeId, Setting};
 
 use super::brokers::{BrokerView, describe, id_of};
 use super::connection::Connection;
+use super::distinct;
 use super::leader_epoch::{EpochPolicy, majority_time_ms};
 use super::topic_ids::{derive, id_of_topic};
-use super::{acls, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 
 /// The key types of FindCoordinator.
@@ -154,6 +154,7 @@ impl Connection {
         }
         let find = |name: &str| match &successor {
             Some(list) => find_in_successor(list, name),
+            None if self.require_describe(AclResource::Topic, name).is_err() => Err(Code::TOPIC_AUTHORIZATION_FAILED),
             None => {
                 let found = catalog
                     .source(name)
@@ -175,7 +176,7 @@ impl Connection {
             let found = topic.name.as_deref().map_or(Err(Code::UNKNOWN_TOPIC_ID), find);
             let mut described = topic_metadata(topic, found, &brokers, leader_epoch);
             if let Some(name) = described.name.as_deref().filter(|_| request.with_topic_operations) {
-                described.operations = self.authorized_operations(acls::TOPIC, name);
+                described.operations = self.authorized_operations(AclResource::Topic, name);
             }
             // A name can be null only from version 12 on.
             described.name = described.name.or((header.version < 12).then(String::new));
@@ -218,7 +219,7 @@ impl Connection {
 
     fn cluster_operations(&self, is_requested: bool) -> i32 {
         if is_requested {
-            self.authorized_operations(acls::CLUSTER, "")
+            self.authorized_operations(AclResource::Cluster, "")
         } else {
             i32::MIN
         }

@@ -9,8 +9,8 @@ use kafka::messages::{
     OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse, Subscription,
 };
 use kafka::{Reader, Version, Wire};
-use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError, group_permission};
-use machine::{Catalog, Consumers, Offset};
+use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError, group_deletion_permission, group_permission};
+use machine::{AclOperation, AclResource, Catalog, Consumers, Offset};
 
 use super::connection::{Connection, find};
 use super::coordinator::as_coordinator;
@@ -64,7 +64,7 @@ impl Connection {
 
     /// Returns the topics that the group's members subscribe to.
     async fn subscribed(&self, name: &str) -> Result<BTreeSet<String>, KafkaError> {
-        self.require_group(name)?;
+        self.require(&group_deletion_permission(name), Code::GROUP_AUTHORIZATION_FAILED)?;
         self.broker.ensure_coordinator().await?;
         let group = self.broker.group(name).ok_or(Code::GROUP_ID_NOT_FOUND)?;
         let mut topics = BTreeSet::new();
@@ -95,19 +95,30 @@ impl Connection {
         group: &str,
         update: ByTopic<OffsetUpdate>,
     ) -> (ByTopic<(u32, Code)>, Vec<Committed>) {
-        let authorized = self.require_group(group).and(self.broker.ensure_coordinator().await);
+        let mut updates = update.iter().flat_map(|(_, partitions)| partitions);
+        // The operation itself checks whether the client may delete offsets.
+        let authorized = if updates.any(|(_, update)| matches!(update, Ok((Some(_), _)))) {
+            self.require_group(group)
+        } else {
+            self.require_describe(AclResource::Group, group)
+        };
+        let authorized = authorized.and(self.broker.ensure_coordinator().await);
         let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
         let checked = map_partitions(update, |topic, (partition, update)| {
             let checked = authorized.clone().and_then(|()| {
                 let (source, _) = find(&catalog, topic, partition)?;
-                self.require(&source.commit_permission(group), Code::TOPIC_AUTHORIZATION_FAILED)?;
                 let (offset, metadata) = update?;
-                offsets.push(Committed {
+                let committed = Committed {
                     topic: topic.to_owned(),
                     partition,
                     offset,
                     metadata,
-                });
+                };
+                self.require(
+                    &committed.required_permission(source, group),
+                    Code::TOPIC_AUTHORIZATION_FAILED,
+                )?;
+                offsets.push(committed);
                 Ok(())
             });
             (partition, Code::of(&checked))
@@ -118,16 +129,24 @@ impl Connection {
     /// Returns the committed offsets of groups. Any client with the `See` right can read the offsets, but their metadata
     /// requires access to the group.
     pub(super) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
-        let code = Code::of(&self.broker.fresh().await.map_err(as_coordinator));
-        let fetch = |query| self.offsets_of(query, request.requires_stable, code);
+        let fresh = self.broker.fresh().await.map_err(as_coordinator);
+        let fetch = |query: GroupQuery| {
+            let code = Code::of(
+                &fresh
+                    .clone()
+                    .and(self.require_describe(AclResource::Group, &query.group)),
+            );
+            self.offsets_of(query, request.requires_stable, code)
+        };
         if request.groups.is_empty() {
             let query = GroupQuery {
                 group: request.group,
                 topics: request.topics,
                 ..GroupQuery::default()
             };
+            let GroupOffsets { topics, code, .. } = fetch(query);
             return OffsetFetchResponse {
-                topics: fetch(query).topics,
+                topics,
                 code,
                 ..Default::default()
             };
@@ -161,18 +180,26 @@ impl Connection {
             .map(|it| (it.committed.topic.as_str(), it.committed.partition))
             .collect();
         let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
-        let permission = group_permission(name);
+        let permission = group_permission(name).or_acl(AclResource::Group, name, &[AclOperation::Describe]);
         let may_read = |_: &_| broker.authenticator.is_still_allowed(&self.client, &permission);
         let group = broker.group(name).filter(may_read);
         let mut metadata: BTreeMap<_, _> = group.map(|group| group.metadata.clone()).unwrap_or_default();
-        let requested = query.topics.unwrap_or_else(|| committed_in(&catalog, &consumers, name));
+        let requested = query.topics.unwrap_or_else(|| {
+            let mut topics = committed_in(&catalog, &consumers, name);
+            topics.retain(|(topic, _)| {
+                code != Code::GROUP_AUTHORIZATION_FAILED && self.may_describe(AclResource::Topic, topic)
+            });
+            topics
+        });
         let topics = map_partitions(requested, |topic, partition| {
             let mut found = GroupOffset {
                 partition,
                 code,
                 ..Default::default()
             };
-            if code == Code::NONE && unstable.contains(&(topic, partition)) {
+            if code == Code::NONE && !self.may_describe(AclResource::Topic, topic) {
+                found.code = Code::TOPIC_AUTHORIZATION_FAILED;
+            } else if code == Code::NONE && unstable.contains(&(topic, partition)) {
                 found.code = Code::UNSTABLE_OFFSET_COMMIT;
             } else if let (Code::NONE, Ok((_, stream))) = (code, find(&catalog, topic, partition)) {
                 found.offset = consumers.get(&stream, name).map_or(-1, |it| it.offset.0 as i64);

@@ -6,7 +6,7 @@ use kafka::messages::{
     OffsetQuery, READ_COMMITTED,
 };
 use machine::kafka::{Code, KafkaError};
-use machine::{Catalog, Offset, TimeMs};
+use machine::{AclResource, Catalog, Offset, TimeMs};
 
 use super::connection::{Connection, find};
 use super::fetch::read_error_code;
@@ -53,6 +53,7 @@ impl Connection {
         isolation: i8,
         deadline: Instant,
     ) -> Result<(i64, i64), KafkaError> {
+        self.require_describe(AclResource::Topic, topic)?;
         let (source, stream) = find(catalog, topic, query.partition)?;
         let extent = self.broker.topics.extent(&stream);
         let end = match isolation {
@@ -80,8 +81,9 @@ impl Connection {
     pub(super) async fn offset_for_leader_epoch(&self, request: OffsetForLeaderEpoch) -> OffsetForLeaderEpochResponse {
         let fresh = self.broker.fresh().await;
         let topics = map_partitions(request.topics, |topic, query| {
-            let stream = fresh
-                .clone()
+            let stream = self
+                .require_describe(AclResource::Topic, topic)
+                .and(fresh.clone())
                 .and_then(|catalog| Ok(find(&catalog, topic, query.partition)?.1));
             let end = stream
                 .as_ref()

@@ -9,7 +9,7 @@ use kafka::Header;
 use kafka::messages::{InitProducerId, InitProducerIdResponse};
 use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducerEpoch, TransactionStep};
 use machine::log::codec::Codec;
-use machine::{Action, Body, Caller, Decision, Fence, Right};
+use machine::{Body, Caller, Decision, Fence};
 
 use super::connection::Connection;
 use super::redirect::successor_client;
@@ -57,7 +57,7 @@ impl Connection {
     }
 
     async fn new_producer(&self) -> OperationResult {
-        let (broker, send) = (&self.broker, Action::to(Right::Send));
+        let broker = &self.broker;
         let catalog = broker.cluster.catalog();
         // Only the successor has the roles that were granted after the switch.
         if let Some(fence) = catalog.cluster.service.successor() {
@@ -67,9 +67,10 @@ impl Connection {
             });
             return allocated?.ok_or(Code::CLUSTER_AUTHORIZATION_FAILED.into());
         }
-        if !broker.authenticator.is_still_allowed(&self.client, &send) {
-            self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        }
+        self.require(
+            &catalog.producer_id_permission(self.caller()),
+            Code::CLUSTER_AUTHORIZATION_FAILED,
+        )?;
         let leader = broker.cluster.status().leader.ok_or(RETRY)?;
         let body = Body::Kafka(vec![self.request(Operation::NewProducer)]);
         only_result(broker.propose(body, leader).await?)

@@ -5,6 +5,7 @@ use kafka::messages::{
     DescribeTransactions, DescribeTransactionsResponse, DescribedTransaction, ListTransactions,
     ListTransactionsResponse, ListedTransaction,
 };
+use machine::AclResource;
 use machine::kafka::{Code, KafkaError, Transaction, TransactionStatus};
 use regex_lite::{Regex, RegexBuilder};
 
@@ -81,6 +82,7 @@ impl Connection {
                     && (producers.is_empty() || producers.contains(&producer))
                     && (request.duration_ms_min < 0 || is_open && age_ms > request.duration_ms_min)
                     && pattern.as_ref().is_none_or(|pattern| pattern.is_match(&id))
+                    && self.may_describe(AclResource::TransactionalId, &id)
                 {
                     listed.push(ListedTransaction {
                         transactional_id: id,
@@ -99,6 +101,7 @@ impl Connection {
         for id in distinct(request.transactional_ids) {
             let found = async {
                 let catalog = fresh.clone()?;
+                self.require_describe(AclResource::TransactionalId, &id)?;
                 let first = self.read_transactions(id.clone(), 1).await?.pop();
                 let (_, transaction) = first.filter(|it| it.0 == id).ok_or(Code::TRANSACTIONAL_ID_NOT_FOUND)?;
                 let is_open = transaction.status == TransactionStatus::Open;

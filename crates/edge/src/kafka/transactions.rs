@@ -8,7 +8,9 @@ use kafka::messages::{
     AddOffsetsToTxn, AddOffsetsToTxnResponse, AddPartitionsToTxn, AddPartitionsToTxnResponse, EndTxn, EndTxnResponse,
     Producer, TxnOffsetCommit, TxnOffsetCommitResponse,
 };
-use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducerEpoch, Source, TransactionStep};
+use machine::kafka::{
+    Code, KafkaError, Operation, OperationResult, ProducerEpoch, Source, TransactionStep, transaction_permission,
+};
 use machine::{Action, Feature, Offset, Right};
 
 use super::connection::{Connection, find};
@@ -60,7 +62,10 @@ impl Connection {
         // A new coordinator first catches up, so that it knows the cluster's level.
         self.broker.ensure_coordinator().await?;
         self.require_transactions()?;
-        self.require(&Action::to(Right::Produce), Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
+        self.require(
+            &transaction_permission(&id),
+            Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        )?;
         let request = self.request(Operation::Transaction { id, step });
         let result = self.broker.submit(request).await.map_err(as_coordinator);
         if let Err(KafkaError {

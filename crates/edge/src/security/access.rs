@@ -68,7 +68,11 @@ pub(crate) async fn check(
     // An omitted resource name defaults to `*`.
     let mut name = |position: usize| words.next().or((position < right.names()).then_some("*"));
     let (of, what) = (name(0), name(1));
-    let permission = Action { right, of, what };
+    let permission = Action {
+        of,
+        what,
+        ..Action::to(right)
+    };
     let groups = parameters
         .groups
         .as_deref()
@@ -91,6 +95,7 @@ pub(crate) async fn check(
             Some(grant.to_string()),
             Some(to.to_string()),
         ),
+        Verdict::Acl { to, acl } => (true, None, Some(format!("ACL {acl}")), Some(to.to_string())),
         Verdict::Owner | Verdict::Denied | Verdict::Revoked => (false, None, None, None),
     };
     Ok(Json(AccessCheck {

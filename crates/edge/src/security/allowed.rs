@@ -57,7 +57,12 @@ fn parse(text: &str) -> Result<Action<'_>, ApiError> {
         )));
     };
     let (of, what) = (words.get(1).copied(), words.get(2).copied());
-    Ok(Action { right, of, what })
+    Ok(Action {
+        right,
+        acl: machine::RequiredAcl::OfRight,
+        of,
+        what,
+    })
 }
 
 fn is_allowed(catalog: &Catalog, caller: Option<&Caller>, action: Action<'_>) -> bool {

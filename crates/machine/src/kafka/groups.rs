@@ -5,19 +5,11 @@ use std::sync::Arc;
 use super::cleaning::Expiry;
 use super::rows::Kind;
 use super::{
-    ApplyContext, Code, Committed, Group, GroupStep, Identity, KafkaError, OperationError, Phase, Source, is_partition,
+    ApplyContext, Code, Committed, Group, GroupStep, Identity, KafkaError, OperationError, Phase, Source,
+    group_deletion_permission, group_permission, is_partition,
 };
 use crate::log::codec::Codec;
-use crate::{Action, Caller, Consumer, Feature, Offset, Right, StateError, TimeMs, limits};
-
-/// Returns the permission that group membership requires: to consume any stream under the group's name.
-#[must_use]
-pub fn group_permission(group: &str) -> Action<'_> {
-    Action {
-        what: Some(group),
-        ..Action::to(Right::Consume)
-    }
-}
+use crate::{Caller, Consumer, Feature, Offset, Right, StateError, TimeMs, limits};
 
 /// A group's new offset in each stream. `None` deletes the offset.
 type OffsetUpdates = Vec<(String, Option<Offset>)>;
@@ -29,11 +21,14 @@ impl ApplyContext<'_, '_> {
         name: &str,
         step: GroupStep,
     ) -> Result<u64, OperationError> {
+        check_name(name)?;
         // Only the coordinator submits `Evict` and `Settle`, so they need no permission.
-        if matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
-            check_name(name)?;
-        } else {
-            self.require_group(caller, name)?;
+        if !matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
+            self.require(
+                caller,
+                &step.required_permission(name),
+                Code::GROUP_AUTHORIZATION_FAILED,
+            )?;
         }
         let limits = self.machine.catalog.group_limits();
         let has_group_limits = self.machine.catalog.has(Feature::GroupLimits);
@@ -153,7 +148,7 @@ impl ApplyContext<'_, '_> {
         for committed in &offsets {
             let source = catalog.source(&committed.topic);
             let source = source.filter(|source| committed.partition < source.partitions());
-            let permission = source.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?.commit_permission(name);
+            let permission = committed.required_permission(source.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?, name);
             self.require(caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
         }
         let moves = self.moves(name, group, offsets);
@@ -240,7 +235,10 @@ impl ApplyContext<'_, '_> {
             let source = plain.map_or(Source::Stream { stream, version: None }, |(topic, _)| {
                 Source::Plain(topic)
             });
-            let permission = source.commit_permission(name);
+            let mut permission = source.commit_permission(name);
+            if permission.right == Right::Consume {
+                permission.acl = group_deletion_permission(name).acl;
+            }
             self.require(caller, &permission, Code::GROUP_AUTHORIZATION_FAILED)?;
         }
         self.drop_staged_offsets(|group, _| group == name)?;

@@ -14,6 +14,7 @@ mod digests;
 mod groups;
 mod level_limits;
 pub(crate) mod model;
+mod permissions;
 mod produce;
 mod producers;
 mod rows;
@@ -28,7 +29,6 @@ pub use compacted::records;
 pub use config::{CONFIGS, Config, ConfigValues};
 pub(crate) use copy::copied_producers;
 pub use copy::{BatchRead, CLIENT_STATE_PREFIX, TopicDifference};
-pub use groups::group_permission;
 pub use model::brokers::{Brokers, Listeners};
 pub use model::code::{Code, KafkaError, OperationResult};
 pub use model::group::{Group, Identity, Member, Phase};
@@ -40,6 +40,7 @@ pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
 pub use model::transaction::{
     Aborted, ProducerEpoch, StagedOffset, Transaction, TransactionRole, TransactionStatus, TransactionStep,
 };
+pub use permissions::{group_deletion_permission, group_permission, transaction_permission};
 pub use source::{COMMANDS, Source};
 pub use transactions::{aborted, transactions};
 

@@ -6,7 +6,7 @@ use super::rows::{Kind, Page, scan};
 use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, Source, name_of};
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::Loss;
-use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
+use crate::{Caller, Index, Offset, StateError, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
@@ -44,9 +44,8 @@ record!(Appended {
 
 impl ApplyContext<'_, '_> {
     pub(super) fn new_producer(&mut self, position: usize, caller: Option<&Caller>) -> Result<u64, OperationError> {
-        if !self.machine.catalog.allows(caller, &Action::to(Right::Send)) {
-            self.require(caller, &Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        }
+        let permission = self.machine.catalog.producer_id_permission(caller);
+        self.require(caller, &permission, Code::CLUSTER_AUTHORIZATION_FAILED)?;
         let id = self.producer_id(position);
         self.record_use(id, caller, true)?;
         self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;

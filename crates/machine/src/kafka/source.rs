@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Topic;
 use super::model::topic::replies_of;
-use crate::{Action, Caller, Catalog, Index, Right, feed_of};
+use crate::{AclResource, Action, Caller, Catalog, Index, Right, feed_of};
 
 /// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
@@ -50,7 +50,7 @@ impl<'a> Source<'a> {
         match self {
             Source::Plain(topic) => Action::with(Right::Follow, &topic.name),
             Source::Stream { stream, .. } => Action::to_follow(stream),
-            Source::Commands { .. } => Action::to(Right::See),
+            Source::Commands { .. } => Action::to_connect(),
         }
     }
 
@@ -130,7 +130,9 @@ impl Catalog {
             .into_iter()
             .chain(send)
             .chain([read.unwrap_or(Action::to_follow(name))]);
-        actions.any(|action| self.allows(caller, &action)) || self.cluster.access.has_explicit_see(caller)
+        let may_describe = self.allows(caller, &Action::to_describe(AclResource::Topic, name));
+        may_describe
+            && (actions.any(|action| self.allows(caller, &action)) || self.cluster.access.sees_explicitly(caller, name))
     }
 
     /// Returns the number that distinguishes a topic from earlier topics of the same name. A migration and a restore

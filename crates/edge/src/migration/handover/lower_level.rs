@@ -55,9 +55,14 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
 /// Describes the timers, calls, roles or remainders that the cluster at `addresses` would lose.
 async fn loss(api: &Api, to: ClusterId, addresses: &[String]) -> Result<Option<String>, SubmitError> {
     let lost = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api));
+    let has_acls = !api.cluster.catalog().cluster.access.acls.is_empty();
     let losses = [
         (Feature::FailedTimers, lost.or_else(|| calls(api))),
         (Feature::Remainders, omitted_remainders(api, to).await?),
+        (
+            Feature::Acls,
+            has_acls.then(|| "the Kafka ACLs. Replace them with roles".to_owned()),
+        ),
     ];
     if losses.iter().all(|(_, lost)| lost.is_none()) {
         return Ok(None);

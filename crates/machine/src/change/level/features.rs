@@ -172,6 +172,8 @@ features! {
     RowSchemas 4 "an upgrade is accepted although a revert would leave rows that the old version cannot read";
     /// An upgrade checks every stored row before its switch.
     RowChecks 4 "an upgrade does not wait for rows that the new version cannot read, unless it has --verify-data";
+    /// Kafka ACLs are stored and enforced as given.
+    Acls 4 "Kafka ACLs are converted to grants, which can allow more than the ACLs do";
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! The Kafka part of the client state that a takeover transfers: groups, their offsets in plain topics, producers,
-//! transactional ids and SCRAM-SHA-512 keys.
+//! transactional ids, ACLs and SCRAM-SHA-512 keys.
 //!
 //! The source sends these rows only if the target asks for the keys after [`CLIENT_STATE_PREFIX`], because a target
 //! below level 3 would reject them. The rows refer to topics by the source's ids.
 
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::cleaning::Expiry;
 use crate::kafka::rows::Kind;
@@ -13,7 +13,8 @@ use crate::kafka::{ApplyContext, Group, Source, Topic, Transaction, is_partition
 use crate::log::codec::Codec;
 use crate::state::system::KAFKA_TABLE;
 use crate::{
-    Catalog, ClientStateRow, Consumer, Index, Machine, ScramSha512Keys, StateError, StateRead, TokenId, World, limits,
+    Acl, Catalog, ClientStateRow, Consumer, Feature, Holder, Index, Machine, ScramSha512Keys, StateError, StateRead,
+    TokenId, World, limits,
 };
 
 /// The first byte of the keys of these rows. The rest of a key is one of the kinds below.
@@ -27,6 +28,8 @@ const GROUP: u8 = 1;
 const OFFSETS: u8 = 2;
 /// A token's id follows.
 const SCRAM_KEYS: u8 = 3;
+/// All ACLs.
+const ACLS: u8 = 4;
 /// The transferred rows have the same keys and values as in the state.
 pub(super) const PRODUCER: u8 = Kind::Producer as u8;
 pub(super) const BATCHES: u8 = Kind::Batches as u8;
@@ -68,6 +71,7 @@ impl Machine {
                 offsets.entry(stream).or_default().push((name.to_owned(), consumer));
             }
         }
+        let acls = &self.catalog.cluster.access.acls;
         let mut is_complete = add(&[BEGIN], &Bytes::new)
             && (self.kafka.groups.iter()).all(|(name, group)| add(&named(GROUP, name), &|| group.to_bytes().into()))
             && offsets.iter().all(|(stream, all)| {
@@ -79,7 +83,8 @@ impl Machine {
             && self.catalog.cluster.scram_sha512.iter().all(|(token, keys)| {
                 let key = [&[SCRAM_KEYS], &token.0.to_be_bytes()[..]].concat();
                 add(&key, &|| (*token, keys.clone()).to_bytes().into())
-            });
+            })
+            && (acls.is_empty() || add(&[ACLS], &|| acls.to_bytes().into()));
         if is_precopied {
             is_complete = is_complete
                 && self.kafka.open_transactions.iter().all(|(id, open)| {
@@ -131,6 +136,13 @@ impl Machine {
             Some((&SCRAM_KEYS, _)) => {
                 let keys = &mut entry.machine.catalog_mut().cluster.scram_sha512;
                 keys.extend(<(TokenId, ScramSha512Keys)>::from_bytes(value));
+                Ok(())
+            }
+            Some((&ACLS, _)) if catalog.has(Feature::Acls) => {
+                let acls = &mut entry.machine.catalog_mut().cluster.access.acls;
+                for (to, adopted) in BTreeMap::<Holder, BTreeSet<Acl>>::from_bytes(value).unwrap_or_default() {
+                    acls.entry(to).or_default().extend(adopted);
+                }
                 Ok(())
             }
             Some((&TRANSACTION, id)) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Action, Index, Offset, Right, limits, record, variants};
+use crate::{AclOperation, AclResource, Action, Index, Offset, Right, limits, record, variants};
 
 pub(crate) const REPLIES: &str = ".commands.out";
 
@@ -105,12 +105,15 @@ impl ChangeTopic {
     /// Returns the permission that the change requires.
     #[must_use]
     pub fn required_permission(&self) -> Action<'_> {
-        match self.step {
-            TopicStep::Create { .. } => Action::with(Right::Create, &self.topic),
-            TopicStep::Alter { .. } | TopicStep::Trim { .. } | TopicStep::Delete => {
-                Action::with(Right::Manage, &self.topic)
-            }
-        }
+        use AclOperation::{Alter, AlterConfigs, Delete};
+        let operations: &[AclOperation] = match &self.step {
+            TopicStep::Create { .. } => return Action::with(Right::Create, &self.topic),
+            TopicStep::Alter { partitions: None, .. } => &[AlterConfigs],
+            TopicStep::Alter { configs, .. } if configs.is_empty() => &[Alter],
+            TopicStep::Alter { .. } => &[Alter, AlterConfigs],
+            TopicStep::Trim { .. } | TopicStep::Delete => &[Delete],
+        };
+        Action::with(Right::Manage, &self.topic).or_acl(AclResource::Topic, &self.topic, operations)
     }
 
     /// Returns the description for the audit stream. The wording is replicated state and must not change.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus, TransactionStep};
 use crate::kafka::rows::Kind;
-use crate::kafka::{ApplyContext, Code, KafkaError, OperationError, Produce, Source, name_of};
+use crate::kafka::{ApplyContext, Code, KafkaError, OperationError, Produce, Source, name_of, transaction_permission};
 use crate::{Action, Caller, Right, StateError, limits};
 
 /// The transactional id of an operation, with its caller and its position in the entry.
@@ -29,7 +29,7 @@ impl ApplyContext<'_, '_> {
             return Err(Code::INVALID_REQUEST.with_reason(reason).into());
         }
         let denied = Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-        self.require(caller, &Action::to(Right::Produce), denied)?;
+        self.require(caller, &transaction_permission(id), denied)?;
         self.adopt_copy(&Kind::Transaction.key(&[id.as_bytes()]))?;
         let context = Context { id, caller, position };
         match step {

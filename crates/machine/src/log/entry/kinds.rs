@@ -311,6 +311,7 @@ impl Body {
             Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
             Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
             Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),
+            Body::ChangeAccess(ChangeAccess::AddAcl { .. } | ChangeAccess::RemoveAcl { .. }) => Some(Feature::Acls),
             _ => None,
         };
         if newer.is_some() {

@@ -24,7 +24,7 @@ impl Body {
     #[must_use]
     pub fn required_action<'a>(&'a self, catalog: &'a Catalog) -> Action<'a> {
         match self {
-            Body::OpenSession => Action::to(Right::See),
+            Body::OpenSession => Action::to_connect(),
             Body::ModuleChunk(_) => Action::to(Right::Change),
             Body::PlanApplication(plan) => Action::with(Right::Change, &plan.manifest.application),
             Body::PlanWithSafeguards(requested) => Action::with(Right::Change, &requested.plan.manifest.application),

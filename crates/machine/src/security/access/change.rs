@@ -7,8 +7,8 @@ use crate::manifest::is_name;
 use crate::security::model::change::{Rejection, check_principal};
 use crate::security::model::grant;
 use crate::{
-    ANONYMOUS, Access, Action, Catalog, ChangeAccess, Decision, Grant, Holder, Index, Requester, Right, TimeMs, Token,
-    TokenId, limits, refused,
+    ANONYMOUS, Access, Acl, Action, Catalog, ChangeAccess, Decision, Grant, Holder, Index, Requester, Right, TimeMs,
+    Token, TokenId, limits, refused,
 };
 
 /// Applies an access change, or rejects it and leaves the state unchanged.
@@ -100,6 +100,8 @@ impl Access {
             ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
             ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
             ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
+            ChangeAccess::AddAcl { to, acl } => self.add_acl(to, acl)?,
+            ChangeAccess::RemoveAcl { from, acl } => self.remove_acl(&from, &acl),
             ChangeAccess::Give { to, role } => self.assign(to, role)?,
             ChangeAccess::Take { from, role } => {
                 let roles = self.assignments.entry(from.clone()).or_default();
@@ -196,6 +198,29 @@ impl Access {
             self.remove_role(&role)
         } else {
             Ok(())
+        }
+    }
+
+    fn add_acl(&mut self, to: Holder, acl: Acl) -> Result<(), Rejection> {
+        let (Holder::Principal { name } | Holder::Group { name }) = &to;
+        check_principal(name)?;
+        acl.validate().map_err(|reason| ("access_invalid", reason))?;
+        self.acls.entry(to).or_default().insert(acl);
+        let max = limits::ACCESS_BYTES_MAX / 2;
+        if self.acls.to_bytes().len() > max {
+            let message = format!("the ACLs would exceed the limit of {max} bytes: delete some, or use prefixes");
+            return Err(("access_invalid", message));
+        }
+        Ok(())
+    }
+
+    fn remove_acl(&mut self, from: &Holder, acl: &Acl) {
+        if self
+            .acls
+            .get_mut(from)
+            .is_some_and(|acls| acls.remove(acl) && acls.is_empty())
+        {
+            self.acls.remove(from);
         }
     }
 

@@ -29,15 +29,15 @@ impl Permission<'_> {
     #[must_use]
     pub fn action(&self) -> Action<'_> {
         Action {
-            right: self.right,
             of: self.of,
             what: self.what.as_deref(),
+            ..Action::to(self.right)
         }
     }
 }
 
 impl<'a> From<Action<'a>> for Permission<'a> {
-    fn from(Action { right, of, what }: Action<'a>) -> Self {
+    fn from(Action { right, of, what, .. }: Action<'a>) -> Self {
         let what = what.map(Cow::Borrowed);
         Permission { right, of, what }
     }

@@ -145,6 +145,8 @@ impl ChangeAccess {
             ChangeAccess::Require { credentials: false } => "require none".to_owned(),
             ChangeAccess::Allow { to, grant } => format!("allow {to} to {grant}"),
             ChangeAccess::Disallow { to, grant } => format!("disallow {to} to {grant}"),
+            ChangeAccess::AddAcl { to, acl } => format!("add ACL for {to}: {acl}"),
+            ChangeAccess::RemoveAcl { from, acl } => format!("remove ACL for {from}: {acl}"),
             ChangeAccess::Recover => "recover".to_owned(),
         }
     }

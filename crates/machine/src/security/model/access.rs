@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{change, grant};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::tables::model::json::quoted;
-use crate::{Action, ClusterId, Digest, Grant, NodeId, Right, TimeMs, limits, record};
+use crate::{Acl, Action, ClusterId, Digest, Grant, NodeId, RequiredAcl, Right, TimeMs, limits, record};
 
 /// The principal name of a client that presents no credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -43,6 +43,11 @@ impl Caller {
             owner: Some(REVERTING),
             ..Caller::named(format!("revert by cluster {}", successor.name()))
         }
+    }
+
+    fn holders(&self) -> impl Iterator<Item = Holder> {
+        let (name, groups) = (self.name.clone(), self.groups.iter().cloned());
+        std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }))
     }
 
     /// Returns the approximate encoded size in bytes.
@@ -215,15 +220,31 @@ pub struct Access {
     /// Whether a majority of the voters made such a report. The owner of any member can then create a new
     /// administrator.
     pub reclaimed: bool,
+    /// The Kafka ACLs. They are stored and transferred separately, because the encoding of the other fields is frozen.
+    pub acls: BTreeMap<Holder, BTreeSet<Acl>>,
 }
-record!(Access {
-    required,
-    roles,
-    assignments,
-    tokens,
-    claims,
-    reclaimed
-});
+
+impl Codec for Access {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.required.encode(out);
+        self.roles.encode(out);
+        self.assignments.encode(out);
+        self.tokens.encode(out);
+        self.claims.encode(out);
+        self.reclaimed.encode(out);
+    }
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(Access {
+            required: Codec::decode(reader)?,
+            roles: Codec::decode(reader)?,
+            assignments: Codec::decode(reader)?,
+            tokens: Codec::decode(reader)?,
+            claims: Codec::decode(reader)?,
+            reclaimed: Codec::decode(reader)?,
+            acls: BTreeMap::new(),
+        })
+    }
+}
 
 /// The result of a permission check, with its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -236,6 +257,8 @@ pub enum Verdict<'a> {
         /// The grant that matched.
         grant: &'a Grant,
     },
+    /// A Kafka ACL of the holder `to` permits the action.
+    Acl { to: &'a Holder, acl: &'a Acl },
     /// The caller owns a member's data directory, and the cluster has no usable administrator.
     Owner,
     /// No role permits the action.
@@ -248,7 +271,7 @@ impl Verdict<'_> {
     /// Returns whether the action is permitted.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
-        matches!(self, Verdict::Granted { .. } | Verdict::Owner)
+        matches!(self, Verdict::Granted { .. } | Verdict::Owner | Verdict::Acl { .. })
     }
 }
 
@@ -283,21 +306,48 @@ impl Access {
                 Verdict::Owner
             };
         }
-        self.find_grant(caller, |grant| grant.covers(action))
+        match self.find_grant(caller, |grant| grant.covers(action)) {
+            Verdict::Denied if !self.acls.is_empty() => self.evaluate_acls(caller, action).unwrap_or(Verdict::Denied),
+            verdict => verdict,
+        }
     }
 
-    /// Returns whether one of the caller's roles has the grant `see`, which every other grant only implies.
-    pub(crate) fn has_explicit_see(&self, caller: Option<&Caller>) -> bool {
+    fn evaluate_acls(&self, caller: &Caller, action: &Action<'_>) -> Option<Verdict<'_>> {
+        match (action.acl, action.right, action.of) {
+            (RequiredAcl::Any, ..) => self.find_acl(caller, |_| true),
+            (RequiredAcl::On(resource, name, operations), ..) => {
+                let find = |operation: &_| self.find_acl(caller, |acl| acl.allows(resource, Some(name), *operation));
+                operations.iter().map(find).reduce(Option::and)?
+            }
+            // An ACL on a group covers only the topics that the caller may read.
+            (_, Right::Consume, Some(of)) if !self.evaluate(Some(caller), &Action::to_follow(of)).is_allowed() => None,
+            (RequiredAcl::OfRight, ..) => self.find_acl(caller, |acl| acl.covers_right(action)),
+        }
+    }
+
+    fn find_acl(&self, caller: &Caller, is_wanted: impl Fn(&Acl) -> bool) -> Option<Verdict<'_>> {
+        let every = (caller.name != ANONYMOUS).then(|| Holder::from(Acl::EVERY_PRINCIPAL));
+        caller.holders().chain(every).find_map(|holder| {
+            let (to, acls) = self.acls.get_key_value(&holder)?;
+            acls.iter()
+                .find(|acl| is_wanted(acl))
+                .map(|acl| Verdict::Acl { to, acl })
+        })
+    }
+
+    /// Returns whether the caller has the grant `see`, which every other grant only implies, or an ACL to describe `topic`.
+    pub(crate) fn sees_explicitly(&self, caller: Option<&Caller>, topic: &str) -> bool {
         let anonymous = Caller::named(ANONYMOUS);
-        let found = self.find_grant(caller.unwrap_or(&anonymous), |grant| grant.right == Right::See);
-        found.is_allowed()
+        let (caller, describe) = (
+            caller.unwrap_or(&anonymous),
+            Action::to_describe(crate::AclResource::Topic, topic),
+        );
+        self.find_grant(caller, |grant| grant.right == Right::See).is_allowed()
+            || self.evaluate_acls(caller, &describe).is_some()
     }
 
     fn find_grant(&self, caller: &Caller, is_wanted: impl Fn(&Grant) -> bool) -> Verdict<'_> {
-        let name = caller.name.clone();
-        let groups = caller.groups.iter().cloned();
-        let holders = std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }));
-        for to in holders {
+        for to in caller.holders() {
             for role in self.assignments.get(&to).into_iter().flatten() {
                 if let Some(grant) = self.grants(role).find(|grant| is_wanted(grant)) {
                     return Verdict::Granted { to, role, grant };
@@ -340,11 +390,16 @@ impl Access {
         self.reclaimed = true;
     }
 
-    /// Returns whether any holder has a role with the `administer` right.
+    /// Returns whether any holder has the `administer` right.
     #[must_use]
     pub fn has_administrator(&self) -> bool {
         let mut roles = self.assignments.values().flatten();
         roles.any(|role| self.grants(role).any(|grant| grant.right == Right::Administer))
+            || self
+                .acls
+                .values()
+                .flatten()
+                .any(|acl| acl.covers_right(&Action::to(Right::Administer)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{ANONYMOUS, AUDIT_STREAM, Right};
+use crate::{ANONYMOUS, AUDIT_STREAM, RequiredAcl, Right};
 
 /// An action that a caller wants to perform. It is permitted if one of the caller's grants covers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,6 +13,7 @@ pub struct Action<'a> {
     pub of: Option<&'a str>,
     /// The command, query, table or consumer. If `None`, a grant for any of them is sufficient.
     pub what: Option<&'a str>,
+    pub acl: RequiredAcl<'a>,
 }
 
 impl<'a> Action<'a> {
@@ -23,6 +24,7 @@ impl<'a> Action<'a> {
             right,
             of: None,
             what: None,
+            acl: RequiredAcl::OfRight,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Digest, Grant, Holder, OWNER, Right, ScramKeys, ScramSha512Keys, TimeMs, TokenId, limits};
+use crate::{Acl, Digest, Grant, Holder, OWNER, Right, ScramKeys, ScramSha512Keys, TimeMs, TokenId, limits};
 
 /// A change to the access control state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +58,10 @@ pub enum ChangeAccess {
         scram: ScramKeys,
         scram_sha512: ScramSha512Keys,
     },
+    /// Adds a Kafka ACL.
+    AddAcl { to: Holder, acl: Acl },
+    /// Removes a Kafka ACL, if it exists.
+    RemoveAcl { from: Holder, acl: Acl },
 }
 crate::variants!(ChangeAccess {
     1 SetRole { role, grants },
@@ -71,6 +75,8 @@ crate::variants!(ChangeAccess {
     9 Allow { to, grant },
     10 Disallow { to, grant },
     11 AddTokenWithSha512 { principal, hash, expires, roles, scram, scram_sha512 },
+    12 AddAcl { to, acl },
+    13 RemoveAcl { from, acl },
 });
 
 impl ChangeAccess {
@@ -86,6 +92,8 @@ impl ChangeAccess {
             | ChangeAccess::AddTokenWithSha512 { .. }
             | ChangeAccess::RevokeToken { .. }
             | ChangeAccess::Require { .. }
+            | ChangeAccess::AddAcl { .. }
+            | ChangeAccess::RemoveAcl { .. }
             | ChangeAccess::Recover => false,
         }
     }

@@ -116,6 +116,7 @@ const PARTS: &[Part] = &[
     field!(steps),
     field!(renames),
     field!(precopy),
+    field!(cluster.access.acls),
 ];
 
 /// The number of leading parts that are stored even if they are empty.
@@ -257,6 +258,7 @@ mod tests {
             fields_of("", &Catalog::default()),
             fields_of("cluster.", &ClusterCatalog::default()),
             fields_of("contracts.", &Contract::default()),
+            ["cluster.access.acls".to_owned()].into(),
         ];
         let declared: BTreeSet<&str> = declared.iter().flatten().map(String::as_str).collect();
         assert_eq!(declared, stored_fields().chain(["cluster"]).collect());

@@ -109,6 +109,11 @@ fn revocation(catalog: &Catalog, body: &Body, keeps_tokens: bool) -> Option<Stri
             let grants = access.roles.get(&to.own_role())?;
             grants.contains(grant).then(|| format!("removed a grant from {to}"))
         }
+        Body::ChangeAccess(ChangeAccess::RemoveAcl { from, acl }) => access
+            .acls
+            .get(from)?
+            .contains(acl)
+            .then(|| format!("removed an ACL from {from}")),
         Body::ChangeAccess(ChangeAccess::Require { credentials: true }) => {
             (!access.required).then(|| "required credentials from all clients".to_owned())
         }

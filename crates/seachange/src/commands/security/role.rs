@@ -156,6 +156,12 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
             let by = holder.map_or_else(String::new, |holder| format!(", which {holder} has"));
             output::line(format!("yes: role {role}{by} grants `{grant}`"))
         }
+        AccessCheck {
+            allowed: true,
+            grant: Some(acl),
+            holder: Some(holder),
+            ..
+        } => output::line(format!("yes: {holder} has the Kafka {acl}")),
         _ => {
             let reason = format!("no: none of the roles of {principal} grants `{right}`");
             Err(CliError::failed(reason, "Run `seachange role list` to see what each role grants.").into())
