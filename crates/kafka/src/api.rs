@@ -149,8 +149,10 @@ apis! {
     44 IncrementalAlterConfigs 0..=1 flexible 1 => AlterConfigsResponse;
     47 OffsetDelete 0..=0 flexible 1 => OffsetDeleteResponse;
     60 DescribeCluster 0..=2 flexible 0 => DescribeClusterResponse;
+    61 DescribeProducers 0..=0 flexible 0 => DescribeProducersResponse;
     65 DescribeTransactions 0..=0 flexible 0 => DescribeTransactionsResponse;
     66 ListTransactions 0..=2 flexible 0 => ListTransactionsResponse;
+    68 ConsumerGroupHeartbeat 0..=1 flexible 0 => ConsumerGroupHeartbeatResponse;
 }
 
 /// The header of a request.

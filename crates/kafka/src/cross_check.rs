@@ -149,6 +149,8 @@ fn every_version_matches_an_independent_implementation() {
         IncrementalAlterConfigs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
         OffsetDelete OffsetDeleteRequest OffsetDeleteResponse,
         DescribeCluster DescribeClusterRequest DescribeClusterResponse,
+        DescribeProducers DescribeProducersRequest DescribeProducersResponse,
+        ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         DescribeTransactions DescribeTransactionsRequest DescribeTransactionsResponse,
         ListTransactions ListTransactionsRequest ListTransactionsResponse,
     }

@@ -270,6 +270,8 @@ impl Connection {
             Request::OffsetCommit(request) => broker.respond(&header, &self.offset_commit(request).await),
             Request::OffsetFetch(request) => broker.respond(&header, &self.offset_fetch(request).await),
             Request::OffsetDelete(request) => broker.respond(&header, &self.offset_delete(request).await),
+            Request::ConsumerGroupHeartbeat(_) => broker.respond(&header, &self.reject_consumer_protocol()),
+            Request::DescribeProducers(request) => broker.respond(&header, &self.describe_producers(request).await),
             Request::ListGroups(request) => broker.respond(&header, &self.list_groups(request).await),
             Request::DescribeGroups(request) => broker.respond(&header, &self.describe_groups(&header, request).await),
             Request::DeleteGroups(request) => broker.respond(&header, &self.delete_groups(request).await),

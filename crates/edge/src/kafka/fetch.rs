@@ -350,7 +350,12 @@ impl Broker {
         match fetched.map_err(|error| read_error_code(&error))? {
             Fetched::Batches(batches) => Ok(batches),
             Fetched::Records(mut records) => {
+                let is_past_end = records.first().is_some_and(|(first, _)| *first >= offsets.end);
                 records.retain(|(offset, _)| *offset < offsets.end);
+                if is_past_end {
+                    // Compaction has removed all remaining offsets, so only a marker can advance the reader to the end.
+                    records.push((Offset(offsets.end.0 - 1), None));
+                }
                 let is_append_time = matches!(source, Source::Plain(topic) if topic.uses_append_time());
                 Ok(batch::encode_page(records, is_append_time))
             }

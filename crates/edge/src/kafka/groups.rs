@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use kafka::Header;
 use kafka::messages::{
-    DeleteGroups, DeleteGroupsResponse, DescribeGroups, DescribeGroupsResponse, DescribedGroup, DescribedMember,
-    ListGroups, ListGroupsResponse, ListedGroup,
+    ConsumerGroupHeartbeatResponse, DeleteGroups, DeleteGroupsResponse, DescribeGroups, DescribeGroupsResponse,
+    DescribedGroup, DescribedMember, ListGroups, ListGroupsResponse, ListedGroup,
 };
 use machine::kafka::{Code, Group, GroupStep, Phase};
 use machine::{Acl, AclResource};
@@ -83,6 +83,16 @@ impl Connection {
         DescribeGroupsResponse {
             throttle_ms: 0,
             groups: groups.collect(),
+        }
+    }
+
+    /// Rejects a consumer of KIP-848. If the API were not advertised, librdkafka would wait for it without an error.
+    pub(super) fn reject_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
+        let reason = "group.protocol=consumer is not supported: set group.protocol=classic";
+        self.broker.log_rejected(self.transport.peer, reason);
+        ConsumerGroupHeartbeatResponse {
+            outcome: Err::<(), _>(Code::UNSUPPORTED_VERSION.with_reason(reason)).into(),
+            ..Default::default()
         }
     }
 

@@ -22,6 +22,8 @@ mod offsets;
 mod positions;
 mod produce;
 pub(crate) mod producer_ids;
+mod producers;
+mod record_errors;
 pub(crate) mod redirect;
 mod sasl;
 mod topic_ids;

@@ -16,6 +16,7 @@ use machine::{Action, Catalog, Feature, Right, TimeMs};
 
 use super::batcher::{Queued, await_result};
 use super::connection::{Connection, Response, find};
+use super::record_errors::{LISTED_MAX, Rejection, TimeLimits, check_records};
 use super::{add, yield_now};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 use crate::server::error::ConnectionError;
@@ -32,6 +33,18 @@ struct RequestContext {
     version: i16,
     /// The worker time that the request may still use.
     time_left: Duration,
+    record_errors_left: usize,
+}
+
+impl RequestContext {
+    /// Adds the invalid records to a partition's response, and returns its error.
+    fn report(&mut self, Rejection { error, records }: Rejection, produced: &mut Produced) -> KafkaError {
+        produced
+            .record_errors
+            .extend(records.into_iter().take(self.record_errors_left));
+        self.record_errors_left -= produced.record_errors.len();
+        error
+    }
 }
 
 /// A batch whose result is not known yet.
@@ -52,6 +65,7 @@ impl Connection {
             transactional_id: request.transactional_id.filter(|id| !id.is_empty()),
             version: header.version,
             time_left: DECOMPRESSION_TIME_MAX,
+            record_errors_left: LISTED_MAX,
         };
         for (topic, partitions) in request.topics {
             let name = broker.topic_names.resolve(&broker.cluster.catalog(), &topic);
@@ -135,10 +149,11 @@ impl Connection {
             let checking = broker.workers.run_within(&mut context.time_left, move |is_expired| {
                 check(batch, &topic, needs_records, now, Budget::for_client(is_expired))
             });
-            checking.await?
+            checking.await
         } else {
-            check(batch, topic, needs_records, now, Budget::for_client(&|| false))?
+            check(batch, topic, needs_records, now, Budget::for_client(&|| false))
         };
+        let checked = checked.map_err(|rejection| context.report(rejection, &mut pending.produced))?;
         if checked.decompressed_bytes > RELEASED_DECOMPRESSED_BYTES_MAX && !catalog.has(Feature::LargeBatches) {
             let reason = "below cluster level 3, a batch can have at most 16 MiB after decompression";
             return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
@@ -207,33 +222,25 @@ fn check(
     needs_records: bool,
     now: TimeMs,
     budget: Budget<'_>,
-) -> Result<Checked, KafkaError> {
+) -> Result<Checked, Rejection> {
     check_size(topic, "batch", bytes.len())?;
     let batch = Batch::take_within(&mut bytes, budget)?;
     if !needs_records {
         check_size(topic, "recompressed batch", batch.stored_bytes())?;
     }
     if !bytes.is_empty() {
-        return Err(Code::INVALID_RECORD.with_reason("a request must contain exactly one batch per partition"));
+        return Err(Code::INVALID_RECORD
+            .with_reason("a request must contain exactly one batch per partition")
+            .into());
     }
     // Assign a timestamp to records that have none. Otherwise retention would treat them as expired.
     let created = batch.check()?.filter(|_| !topic.uses_append_time());
     let (latest, is_append_time) = (created.unwrap_or(now), created.is_none());
-    check_skew(topic, Config::AHEAD_MS, "ahead of", || {
-        Ok(latest.0.saturating_sub(now.0))
-    })?;
-    if !is_append_time {
-        let earliest = || {
-            Ok(batch
-                .times()?
-                .into_iter()
-                .map(|(_, time)| time.0)
-                .min()
-                .unwrap_or(now.0))
-        };
-        check_skew(topic, Config::BEHIND_MS, "behind", || {
-            earliest().map(|it: u64| now.0.saturating_sub(it))
-        })?;
+    let records = if needs_records { batch.records()? } else { Vec::new() };
+    let lacks_key = topic.is_compacted() && records.iter().any(|(_, record)| record.key.is_none());
+    let limits = Some(TimeLimits::of(topic, now)).filter(|it| !is_append_time && !it.allow_all_until(latest));
+    if lacks_key || limits.is_some() {
+        check_records(&batch, lacks_key, limits.as_ref())?;
     }
     let stamped = |(_, record): (_, Record)| Record {
         time: if is_append_time { now } else { record.time },
@@ -241,7 +248,7 @@ fn check(
     };
     let load = if needs_records {
         ProducePayload::Records {
-            records: batch.records()?.into_iter().map(stamped).collect(),
+            records: records.into_iter().map(stamped).collect(),
         }
     } else {
         ProducePayload::Batch {
@@ -267,27 +274,6 @@ fn check_size(topic: &Topic, what: &str, bytes: usize) -> Result<(), KafkaError>
     Ok(())
 }
 
-/// Checks how far a batch's timestamps are from the node's clock in one direction, if the topic limits that.
-fn check_skew(
-    topic: &Topic,
-    config: Config,
-    direction: &str,
-    skew_ms: impl FnOnce() -> Result<u64, KafkaError>,
-) -> Result<(), KafkaError> {
-    let limits = [config, Config::SKEW_MS].map(|config| (topic.number(config).unwrap_or(u64::MAX), config.name));
-    let (limit, name) = limits[0].min(limits[1]);
-    if limit >= i64::MAX as u64 {
-        return Ok(());
-    }
-    match skew_ms()? {
-        skew_ms if skew_ms > limit => {
-            let reason = format!("a timestamp is {skew_ms} ms {direction} the node's clock, but {name} is {limit}");
-            Err(Code::INVALID_TIMESTAMP.with_reason(reason))
-        }
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -304,7 +290,7 @@ mod tests {
             let mut topic = Topic::default();
             topic.configs.insert("max.message.bytes".into(), limit.to_string());
             let checked = check(batch.clone(), &topic, false, TimeMs(0), Budget::for_client(&|| false));
-            checked.err().map(|error| error.code)
+            checked.err().map(|rejection| rejection.error.code)
         };
         assert_eq!(rejection(batch.len()), Some(Code::MESSAGE_TOO_LARGE));
         assert_eq!(rejection(1000), None);

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use machine::kafka::Code;
 
-use super::ByTopic;
-use crate::wire::messages;
+use super::{ByTopic, Outcome};
+use crate::wire::{NullStruct, Uuid, messages};
 
 messages! {
     JoinGroup {
@@ -112,6 +112,27 @@ messages! {
 
     DeleteGroups { groups: Vec<String> }
     DeleteGroupsResponse { throttle_ms: i32, groups: Vec<(String, Code)> }
+
+    ConsumerGroupHeartbeat {
+        group: String,
+        member: String,
+        member_epoch: i32,
+        instance: Option<String>,
+        rack: Option<String>,
+        rebalance_ms: i32,
+        topics: Option<Vec<String>>,
+        topic_pattern: Option<String> [1..],
+        assignor: Option<String>,
+        partitions: Option<Vec<(Uuid, Vec<u32>)>>,
+    }
+    ConsumerGroupHeartbeatResponse {
+        throttle_ms: i32,
+        outcome: Outcome,
+        member: Option<String>,
+        member_epoch: i32,
+        interval_ms: i32,
+        assignment: NullStruct,
+    }
 
     // The start of a consumer's subscription.
     Subscription { version: i16, topics: Vec<String> }

@@ -2,7 +2,7 @@
 
 use machine::kafka::Code;
 
-use super::ByTopic;
+use super::{ByTopic, Outcome};
 use crate::wire::messages;
 
 messages! {
@@ -31,6 +31,18 @@ messages! {
 
     EndTxn { transactional_id: String, producer: Producer, commits: bool }
     EndTxnResponse { throttle_ms: i32, code: Code, producer: Producer [5..] }
+
+    DescribeProducers { topics: ByTopic<u32> }
+    DescribeProducersResponse { throttle_ms: i32, topics: ByTopic<PartitionProducers> }
+    PartitionProducers { partition: u32, outcome: Outcome, producers: Vec<ActiveProducer> }
+    ActiveProducer {
+        id: i64,
+        epoch: i32,
+        last_sequence: i32,
+        last_time_ms: i64,
+        coordinator_epoch: i32,
+        transaction_start: i64,
+    }
 
     DescribeTransactions { transactional_ids: Vec<String> }
     DescribeTransactionsResponse { throttle_ms: i32, transactions: Vec<DescribedTransaction> }

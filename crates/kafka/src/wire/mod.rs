@@ -191,6 +191,20 @@ pub trait Wire: Sized {
     }
 }
 
+/// A nullable struct that is always null.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NullStruct;
+
+impl Wire for NullStruct {
+    fn read(reader: &mut Reader, version: Version) -> Result<Self, Error> {
+        i8::read(reader, version).map(|_| NullStruct)
+    }
+
+    fn write(&self, out: &mut Vec<u8>, version: Version) {
+        (-1_i8).write(out, version);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -65,3 +65,9 @@ impl<A: Sample, B: Sample> Sample for (A, B) {
         (A::sample(numbers), B::sample(numbers))
     }
 }
+
+impl Sample for super::NullStruct {
+    fn sample(_: &mut Numbers) -> Self {
+        super::NullStruct
+    }
+}

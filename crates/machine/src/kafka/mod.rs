@@ -38,9 +38,11 @@ pub use model::operation::{
 pub use model::state::{AppendTimes, Extent, State};
 pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
 pub use model::transaction::{
-    Aborted, ProducerEpoch, StagedOffset, Transaction, TransactionRole, TransactionStatus, TransactionStep,
+    Aborted, PartitionProducer, ProducerEpoch, ProducerPage, StagedOffset, Transaction, TransactionRole,
+    TransactionStatus, TransactionStep,
 };
 pub use permissions::{group_deletion_permission, group_permission, transaction_permission};
+pub use producers::producers;
 pub use source::{COMMANDS, Source};
 pub use transactions::{aborted, transactions};
 

@@ -2,11 +2,13 @@
 //! out-of-order batch is rejected.
 
 use super::cleaning::Expiry;
-use super::rows::{Kind, Page, scan};
-use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, Source, name_of};
+use super::rows::{Kind, Page, number_in, read, scan};
+use super::{
+    ApplyContext, Code, OperationError, PartitionProducer, ProducerEpoch, ProducerPage, Sequenced, Source, name_of,
+};
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::Loss;
-use crate::{Caller, Index, Offset, StateError, TimeMs, limits, record};
+use crate::{Caller, Catalog, Index, Offset, StateError, StateRead, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
@@ -248,4 +250,35 @@ impl ApplyContext<'_, '_> {
         }
         self.delete(&key)
     }
+}
+
+/// Reads the producers of all partitions, starting at a cursor. The first cursor is empty.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn producers(catalog: &Catalog, rows: &dyn StateRead, cursor: &[u8]) -> Result<ProducerPage, StateError> {
+    let (page, mut found) = (
+        scan::<Vec<Appended>>(rows, &Kind::Batches.key(&[]), cursor, Page::STEP)?,
+        Vec::new(),
+    );
+    for (key, batches) in &page {
+        let Some((([id @ .., a, b, c, d], name), last)) = key.split_first_chunk::<12>().zip(batches.last()) else {
+            continue;
+        };
+        let topic = String::from_utf8_lossy(name).into_owned();
+        if last.topic == catalog.topics.get(&topic).map_or(Index(0), |topic| topic.id) {
+            let producer = read::<Producer>(rows, &Kind::Producer.key(&[id]))?;
+            found.push(PartitionProducer {
+                topic,
+                partition: u32::from_be_bytes([*a, *b, *c, *d]),
+                producer: ProducerEpoch {
+                    id: number_in(id),
+                    epoch: last.epoch,
+                },
+                last_sequence: last.first.wrapping_add(last.count).wrapping_sub(1) & SEQUENCE_MASK,
+                used: producer.map(|producer| producer.used).unwrap_or_default(),
+            });
+        }
+    }
+    Ok((found, page.last().map(|(key, _)| [&key[..], &[0]].concat())))
 }

@@ -82,7 +82,7 @@ fn open_transactions(rows: &dyn StateRead) -> Result<BTreeMap<String, Transactio
     Ok(open)
 }
 
-fn read<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
+pub(super) fn read<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
     let row = rows.get(KAFKA_TABLE, key)?;
     row.map(|row| decode(key, &row.document)).transpose()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use machine::kafka::{Aborted, State, Transaction};
+use machine::kafka::{Aborted, ProducerPage, State, Transaction};
 use machine::{Fetched, Index, NodeId, Offset, Pending, Prefetch, ReadError, Role, TimeMs, Topics};
 
 use super::handle::Handle;
@@ -65,6 +65,10 @@ impl Topics for Handle {
 
     fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>> {
         Box::pin(self.readers.aborted(stream, offsets))
+    }
+
+    fn producers(&self, cursor: Vec<u8>) -> Pending<'_, Result<ProducerPage, ReadError>> {
+        Box::pin(self.readers.producers(cursor))
     }
 
     fn transactions(&self, from: String, count: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>> {

@@ -191,3 +191,17 @@ impl Aborted {
         self.producer == producer && (self.first..self.marker).contains(&offset)
     }
 }
+
+/// The state of an idempotent producer in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionProducer {
+    pub topic: String,
+    pub partition: u32,
+    pub producer: ProducerEpoch,
+    pub last_sequence: u32,
+    /// The log time of the producer's last write to any partition.
+    pub used: TimeMs,
+}
+
+/// Some producers, and the cursor of the next page.
+pub type ProducerPage = (Vec<PartitionProducer>, Option<Vec<u8>>);

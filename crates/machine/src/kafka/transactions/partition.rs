@@ -33,8 +33,13 @@ impl State {
     }
 
     pub(in crate::kafka) fn is_open(&self, stream: &str, producer: u64) -> bool {
-        let partition = self.partition_transactions.get(stream);
-        partition.is_some_and(|partition| partition.open.contains_key(&producer))
+        self.transaction_start(stream, producer).is_some()
+    }
+
+    /// Returns the first offset of a producer's open transaction in a partition.
+    #[must_use]
+    pub fn transaction_start(&self, stream: &str, producer: u64) -> Option<Offset> {
+        self.partition_transactions.get(stream)?.open.get(&producer).copied()
     }
 }
 

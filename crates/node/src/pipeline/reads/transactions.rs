@@ -17,6 +17,14 @@ impl Readers {
             .await
     }
 
+    /// See [`machine::Topics::producers`].
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn producers(&self, cursor: Vec<u8>) -> Result<kafka::ProducerPage, ReadError> {
+        self.dispatch(|reply| Job::Producers(cursor.clone(), reply)).await
+    }
+
     /// See [`machine::Topics::transactions`].
     ///
     /// # Errors
@@ -30,6 +38,12 @@ impl Readers {
 impl Reader {
     pub(super) fn aborted(&self, stream: &str, offsets: Range<Offset>) -> Result<Vec<Aborted>, ReadError> {
         let found = kafka::aborted(&self.shared.read().state, stream, offsets);
+        found.map_err(|error| ReadError::Unavailable(error.to_string()))
+    }
+
+    pub(super) fn producers(&self, cursor: &[u8]) -> Result<kafka::ProducerPage, ReadError> {
+        let shared = self.shared.read();
+        let found = kafka::producers(shared.machine.catalog(), &shared.state, cursor);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 

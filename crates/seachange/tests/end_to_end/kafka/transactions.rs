@@ -132,3 +132,27 @@ async fn commands_in_a_transaction_are_rejected() {
     leader.end(producer, false).await;
     assert_eq!(leader.offset_at("ledger.commands.out", -1, 0).await.offset, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_show_open_transactions() {
+    let (_cluster, _line, mut leader) = start(1).await;
+    let producer = leader.init().await;
+    leader.write(&producer, "t", ("k", "v")).await;
+    let request = DescribeProducers {
+        topics: vec![("t".into(), vec![0, 1, 2])],
+    };
+    let found = leader.call(&request).await.topics.remove(0).1;
+    assert_eq!(
+        (found[0].producers[0].id, found[0].producers[0].transaction_start),
+        (producer.id, 0)
+    );
+    assert_eq!(
+        (found[1].producers.len(), found[2].outcome.code),
+        (0, Code::UNKNOWN_TOPIC_OR_PARTITION)
+    );
+    leader.end(producer, true).await;
+    assert_eq!(
+        leader.call(&request).await.topics[0].1[0].producers[0].transaction_start,
+        -1
+    );
+}
