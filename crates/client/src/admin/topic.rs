@@ -5,7 +5,7 @@ use hyper::Method;
 use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, escape};
-use crate::wire::{TopicChanged, TopicList, TopicRequest};
+use crate::wire::{TopicChanged, TopicDefaults, TopicList, TopicRequest};
 
 impl Admin {
     /// Lists all plain topics.
@@ -30,6 +30,24 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn alter_topic(&self, name: &str, parameters: &TopicRequest) -> Result<TopicChanged, Error> {
         let mut request = HttpRequest::post(topic_path(name), "").json(parameters)?;
+        request.method = Method::PATCH;
+        self.http.call(request).await
+    }
+
+    /// Returns the cluster's defaults for topic configs.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn topic_defaults(&self) -> Result<TopicDefaults, Error> {
+        self.http.get_json("/v1/topic-defaults").await
+    }
+
+    /// Changes the listed defaults, including for the existing topics that do not override them.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn alter_topic_defaults(&self, changes: &TopicDefaults) -> Result<TopicChanged, Error> {
+        let mut request = HttpRequest::post("/v1/topic-defaults", "").json(changes)?;
         request.method = Method::PATCH;
         self.http.call(request).await
     }

@@ -258,6 +258,8 @@ routes! {
     Serving  Operator Control  GET    "/v1/tokens" => tokens::list, To(Administer);
     Serving  Operator Control  POST   "/v1/tokens" => tokens::create, To(Administer);
     Both     Operator Control  DELETE "/v1/tokens/{token}" => tokens::revoke, To(Administer);
+    Serving  Operator Control  GET    "/v1/topic-defaults" => topic_routes::defaults, To(See);
+    Serving  Operator Control  PATCH  "/v1/topic-defaults" => topic_routes::alter_defaults, To(Operate);
     Local    Bulk     Control  POST   "/v1/topic-migrations" => topic_migrations::plan, To(Operate);
     Serving  Operator Control  GET    "/v1/topics" => topic_routes::list, To(See);
     Serving  Operator Control  POST   "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");

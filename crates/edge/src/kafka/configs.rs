@@ -1,5 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Only plain topics can be configured through the Kafka
-//! protocol.
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Only plain topics and their defaults can be configured
+//! through the Kafka protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +7,8 @@ use kafka::messages::{
     AlterConfigs, AlterConfigsResponse, ConfigChange, DescribeConfigs, DescribeConfigsResponse, DescribedConfig,
     DescribedResource, IncrementalAlterConfigs, NewConfig, Resource, Synonym,
 };
-use machine::kafka::{CONFIGS, Code, Config, ConfigValues, KafkaError, Source, Topic, TopicStep};
-use machine::{Acl, AclOperation, AclResource, Action, Catalog, NodeId, Right, Setting, limits};
+use machine::kafka::{BROKER_CONFIGS, CONFIGS, Code, Config, ConfigValues, KafkaError, Source, Topic, TopicStep};
+use machine::{Acl, AclOperation, AclResource, Action, Body, Catalog, Feature, NodeId, Right, Setting, limits};
 
 use super::connection::Connection;
 
@@ -17,6 +17,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// Config sources.
 const SET_FOR_TOPIC: i8 = 1;
+const SET_FOR_CLUSTER: i8 = 3;
 const DEFAULT: i8 = 5;
 /// Operations of an incremental change.
 const SET: i8 = 0;
@@ -108,23 +109,53 @@ impl Connection {
                         Code::INVALID_REQUEST.with_reason("the request has two configurations for the resource")
                     );
                 }
-                if resource.kind != TOPIC {
-                    return Err(Code::INVALID_REQUEST.with_reason(
-                        "only topics can be configured through the Kafka protocol: use seachange settings for \
-                             the cluster",
-                    ));
-                }
                 let catalog = self.broker.fresh_for_admin().await?;
+                if resource.kind == BROKER && resource.name.is_empty() {
+                    let set = |(option, name): (&str, &str)| {
+                        Some((name.to_owned(), catalog.topic_defaults.configs.get(option)?.clone()))
+                    };
+                    let defaults = Topic {
+                        configs: BROKER_CONFIGS.into_iter().filter_map(set).collect(),
+                        ..Topic::default()
+                    };
+                    return self
+                        .set_defaults(&catalog, changes(&defaults, requested), validate_only)
+                        .await;
+                }
+                if resource.kind != TOPIC {
+                    let reason = "only topics and the defaults for all brokers can be configured";
+                    return Err(Code::INVALID_REQUEST.with_reason(reason));
+                }
                 let topic = catalog.topics.get(&resource.name).cloned().unwrap_or_default();
                 let alter = TopicStep::Alter {
                     partitions: None,
                     configs: changes(&topic, requested)?,
                 };
-                self.change_topic(&resource.name, alter, validate_only).await
+                self.change_topic(&resource.name, alter, validate_only).await.map(drop)
             };
             response.resources.push((done.await.into(), resource));
         }
         response
+    }
+
+    async fn set_defaults(&self, catalog: &Catalog, requested: Changes, validate_only: bool) -> Result<(), KafkaError> {
+        let mut changes = BTreeMap::new();
+        for (name, value) in requested? {
+            let unknown = || Code::INVALID_CONFIG.with_reason(format!("the broker config {name:?} cannot be changed"));
+            let (option, _) = BROKER_CONFIGS.into_iter().find(|it| it.1 == name).ok_or_else(unknown)?;
+            changes.insert(option.to_owned(), value);
+        }
+        let body = Body::SetTopicDefaults(changes.clone());
+        self.require(&body.required_action(catalog), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        if !catalog.has(Feature::TopicDefaults) {
+            return Err(Code::INVALID_REQUEST.with_reason("defaults require cluster level 4: see `seachange level`"));
+        }
+        catalog.with_topic_defaults(&changes).map_err(super::topics::refusal)?;
+        if validate_only {
+            Ok(())
+        } else {
+            self.control(body).await
+        }
     }
 }
 
@@ -163,13 +194,13 @@ fn changed(
     }
 }
 
-fn described(name: &str, value: &str, is_default: bool) -> DescribedConfig {
+fn described(name: &str, value: &str, source: i8) -> DescribedConfig {
     let known = CONFIGS.iter().find(|config| config.name == name);
     DescribedConfig {
         name: name.to_owned(),
         value: value.to_owned(),
-        is_default,
-        source: if is_default { DEFAULT } else { SET_FOR_TOPIC },
+        is_default: source == DEFAULT,
+        source,
         // The numbers of Kafka's `ConfigType`.
         value_type: match known.map(|config| config.values) {
             None => 0,
@@ -188,18 +219,33 @@ fn described(name: &str, value: &str, is_default: bool) -> DescribedConfig {
 pub(super) fn topic_configs(catalog: &Catalog, topic: &Topic) -> impl Iterator<Item = DescribedConfig> {
     let known = CONFIGS.iter().filter(|config| config.is_known(catalog));
     known.map(|config| {
-        described(
-            config.name,
-            topic.text(*config),
-            !topic.configs.contains_key(config.name),
-        )
+        let source = match topic.configs.get(config.name) {
+            None => DEFAULT,
+            Some(_) if catalog.topic_defaults.is_inherited(&topic.name, config.name) => SET_FOR_CLUSTER,
+            Some(_) => SET_FOR_TOPIC,
+        };
+        described(config.name, topic.text(*config), source)
+    })
+}
+
+/// Describes the defaults of topic configs, under the names of broker configs.
+fn default_configs(catalog: &Catalog) -> impl Iterator<Item = DescribedConfig> {
+    BROKER_CONFIGS.into_iter().filter_map(|(option, name)| {
+        let config = match catalog.topic_defaults.configs.get(option) {
+            Some(value) => described(option, value, SET_FOR_CLUSTER),
+            None => described(option, CONFIGS.iter().find(|it| it.name == option)?.default, DEFAULT),
+        };
+        Some(DescribedConfig {
+            name: name.to_owned(),
+            ..config
+        })
     })
 }
 
 fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedConfig>, KafkaError> {
     let fixed = |name, value: &dyn ToString| DescribedConfig {
         is_read_only: true,
-        ..described(name, &value.to_string(), true)
+        ..described(name, &value.to_string(), DEFAULT)
     };
     let partitions = catalog.setting(Setting::TopicAutoPartitions).unwrap_or(0);
     let is_named = |node: &NodeId| node.0.to_string() == resource.name;
@@ -209,15 +255,17 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
             Ok(vec![fixed(Config::POLICY.name, &Config::POLICY.default)])
         }
         (TOPIC, None) => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
-        (BROKER, _) if resource.name.is_empty() || catalog.cluster.nodes.keys().any(is_named) => Ok(vec![
+        (BROKER, _) if resource.name.is_empty() || catalog.cluster.nodes.keys().any(is_named) => Ok([
             fixed("auto.create.topics.enable", &(partitions > 0)),
             fixed("default.replication.factor", &catalog.voters.len()),
             fixed("delete.topic.enable", &true),
-            fixed("message.max.bytes", &Config::BATCH_BYTES.default),
             fixed("num.partitions", &partitions.max(1)),
             fixed("offsets.retention.minutes", &(limits::GROUP_IDLE_MS_MAX / 60_000)),
             fixed("transaction.max.timeout.ms", &limits::TRANSACTION_MS_MAX),
-        ]),
+        ]
+        .into_iter()
+        .chain(default_configs(catalog))
+        .collect()),
         _ => Err(Code::INVALID_REQUEST.with_reason("only topics and cluster members have configs")),
     }
 }

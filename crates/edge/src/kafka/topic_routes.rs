@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{TopicChanged, TopicList, TopicRecord, TopicRequest};
+use client::wire::{TopicChanged, TopicDefaults, TopicList, TopicRecord, TopicRequest};
 use machine::Body;
 use machine::kafka::{ChangeTopic, TopicStep};
 
@@ -53,7 +53,7 @@ pub(crate) async fn create(
     let (request, input) = read(&api, request).await?;
     let step = TopicStep::Create {
         partitions: input.partitions.unwrap_or(1),
-        configs: configs(input),
+        configs: configs(input.configs),
     };
     change(&api, request, ChangeTopic { topic, step }).await
 }
@@ -72,7 +72,7 @@ pub(crate) async fn alter(
     let (request, input) = read(&api, request).await?;
     let step = TopicStep::Alter {
         partitions: input.partitions,
-        configs: configs(input),
+        configs: configs(input.configs),
     };
     change(&api, request, ChangeTopic { topic, step }).await
 }
@@ -92,15 +92,45 @@ pub(crate) async fn delete(
     change(&api, request, ChangeTopic { topic, step }).await
 }
 
+/// Get the topic defaults
+///
+/// Returns the topic configs whose default has been changed for the cluster.
+#[utoipa::path(
+    get, path = "/v1/topic-defaults", tag = "streams", operation_id = "get_topic_defaults",
+    responses((status = 200, description = "The defaults.", body = TopicDefaults), CatalogProblems),
+)]
+pub(crate) async fn defaults(api: Api) -> Result<Json<TopicDefaults>, ApiError> {
+    let mut defaults = TopicDefaults::default();
+    defaults
+        .configs
+        .clone_from(&api.fresh_catalog().await?.1.topic_defaults.configs);
+    Ok(Json(defaults))
+}
+
+/// Change the topic defaults
+///
+/// A default applies to every topic that does not set the config. That of `cleanup.policy` applies only to new topics.
+#[utoipa::path(
+    patch, path = "/v1/topic-defaults", tag = "streams", operation_id = "alter_topic_defaults",
+    request_body(content = TopicDefaults, description = "The defaults to change.", example = json!({"configs": {"retention.ms": "-1"}})),
+    responses((status = 200, description = "The log entry that changed the defaults.", body = TopicChanged), ControlProblems),
+)]
+pub(crate) async fn alter_defaults(api: Api, request: Request) -> Result<Written<TopicChanged>, ApiError> {
+    let request = api.buffer_json(request, "topic defaults").await?;
+    let input: TopicDefaults = request.parse_json("{\"configs\"}")?;
+    let body = Body::SetTopicDefaults(configs(input.configs));
+    api.commit(request, body, true, |index| TopicChanged { index: index.0 })
+        .await
+}
+
 async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), ApiError> {
     let request = api.buffer_json(request, "a topic").await?;
     let input = request.parse_json("{\"partitions\", \"configs\"}")?;
     Ok((request, input))
 }
 
-fn configs(input: TopicRequest) -> BTreeMap<String, Option<String>> {
+fn configs(input: BTreeMap<String, String>) -> BTreeMap<String, Option<String>> {
     input
-        .configs
         .into_iter()
         .map(|(name, value)| (name, Some(value).filter(|value| !value.is_empty())))
         .collect()

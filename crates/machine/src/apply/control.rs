@@ -54,6 +54,7 @@ impl Machine {
             Body::StepTiering(step) => self.step_tiering(index, step, world)?,
             Body::ReportTiering(report) => self.report_tiering(index, &report, world)?,
             Body::Kafka(requests) => self.apply_kafka(index, requests, world)?,
+            Body::SetTopicDefaults(changes) => self.set_topic_defaults(index, &changes),
             Body::ChangeTopic(requested) => self.change_topic(index, &requested, world)?,
             Body::CleanTopics(step) => self.clean_topics(index, &step, world)?,
             Body::MarkDigest => self.mark_digest(index),

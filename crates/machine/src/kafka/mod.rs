@@ -10,6 +10,7 @@ mod commands;
 mod compacted;
 mod config;
 mod copy;
+mod defaults;
 mod digests;
 mod groups;
 mod level_limits;
@@ -29,6 +30,7 @@ pub use compacted::records;
 pub use config::{CONFIGS, Config, ConfigValues};
 pub(crate) use copy::copied_producers;
 pub use copy::{BatchRead, CLIENT_STATE_PREFIX, TopicDifference};
+pub use defaults::BROKER_CONFIGS;
 pub use model::brokers::{Brokers, Listeners};
 pub use model::code::{Code, KafkaError, OperationResult};
 pub use model::group::{Group, Identity, Member, Phase};
@@ -36,7 +38,7 @@ pub use model::operation::{
     Cleaning, Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced,
 };
 pub use model::state::{AppendTimes, Extent, State};
-pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
+pub use model::topic::{ChangeTopic, ConfigChanges, Topic, TopicDefaults, TopicStep, replies_of};
 pub use model::transaction::{
     Aborted, PartitionProducer, ProducerEpoch, ProducerPage, StagedOffset, Transaction, TransactionRole,
     TransactionStatus, TransactionStep,

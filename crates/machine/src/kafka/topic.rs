@@ -19,6 +19,7 @@ impl ChangeTopic {
     pub fn outcome(&self, catalog: &Catalog, index: Index) -> Result<Topic, Decision> {
         let name = &self.topic;
         self.check_migration(catalog)?;
+        let with_defaults = |configs| catalog.topic_defaults.fill(&self.step, configs);
         match (&self.step, catalog.topics.get(name)) {
             (TopicStep::Create { partitions, configs }, _) => {
                 check_new(catalog, name)?;
@@ -27,7 +28,7 @@ impl ChangeTopic {
                     id: index,
                     ..Topic::default()
                 };
-                altered(catalog, empty, Some(*partitions), configs, false)
+                altered(catalog, empty, Some(*partitions), &with_defaults(configs), false)
             }
             (_, None) if catalog.source(name).is_some() => Err(refused(
                 "topic_invalid",
@@ -38,7 +39,7 @@ impl ChangeTopic {
                 format!("topic {name:?} does not exist: `seachange topic list` lists the topics"),
             )),
             (TopicStep::Alter { partitions, configs }, Some(before)) => {
-                let topic = altered(catalog, before.clone(), *partitions, configs, false)?;
+                let topic = altered(catalog, before.clone(), *partitions, &with_defaults(configs), false)?;
                 if topic.is_compacted() != before.is_compacted() && !catalog.has(Feature::TopicConfigs) {
                     let reason = "compaction cannot be changed after a topic is created: raise the cluster to level 3 if the \
                          topic is empty, or create another topic and copy the records";
@@ -268,12 +269,15 @@ impl Machine {
             Err(refusal) => return Ok(refusal),
         };
         match request.step {
-            TopicStep::Create { .. } | TopicStep::Alter { .. } => {
+            TopicStep::Create { ref configs, .. } | TopicStep::Alter { ref configs, .. } => {
                 let (catalog, entry) = (self.catalog.clone(), ApplyContext::new(self, index, world));
                 if let Err(refusal) = ChangeTopic::check_policy(&catalog, &topic, |stream| entry.end_of(stream)) {
                     return Ok(refusal);
                 }
                 self.mark_topic_modified(&topic.name);
+                self.catalog_mut()
+                    .topic_defaults
+                    .record(&topic.name, &request.step, configs);
                 self.catalog_mut().topics.insert(topic.name.clone(), topic);
             }
             TopicStep::Trim { partition, before } => {
@@ -309,6 +313,7 @@ impl Machine {
         }
         let catalog = self.catalog_mut();
         catalog.topics.remove(&topic.name);
+        catalog.topic_defaults.inherited.remove(&topic.name);
         catalog.topic_copies.topics.remove(&topic.name);
         Ok(())
     }

@@ -236,6 +236,7 @@ fields!(Catalog {
     expiring: [ExpiryTimes],
     written: [Statistics],
     topics: [Topics],
+    topic_defaults: [Settings],
     topic_copies: [Migrations],
     archived: [Applications],
     journals: [Migrations],

@@ -174,6 +174,8 @@ features! {
     RowChecks 4 "an upgrade does not wait for rows that the new version cannot read, unless it has --verify-data";
     /// Kafka ACLs are stored and enforced as given.
     Acls 4 "Kafka ACLs are converted to grants, which can allow more than the ACLs do";
+    /// Topic configs have cluster-wide defaults.
+    TopicDefaults 4 "the defaults of topic configs cannot be changed";
 }
 
 #[cfg(test)]

@@ -117,6 +117,11 @@ impl Machine {
         let partitions = Some(partitions).filter(|count| before.partitions == 0 || *count != before.partitions);
         let topic = topic::altered(catalog, before, partitions, &configs, true)?;
         let catalog = self.catalog_mut();
+        // A value that the source has changed no longer follows this cluster's default.
+        let defaults = &mut *catalog.topic_defaults;
+        if let Some(inherited) = defaults.inherited.get_mut(name) {
+            inherited.retain(|option| topic.configs.get(option) == defaults.configs.get(option));
+        }
         catalog.topics.insert(name.to_owned(), topic);
         catalog.topic_copies.topics.insert(name.to_owned(), copy);
         Ok(())

@@ -1,6 +1,6 @@
 //! The record of a topic, and the entry that changes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{AclOperation, AclResource, Action, Index, Offset, Right, limits, record, variants};
 
@@ -20,7 +20,7 @@ pub struct Topic {
     pub id: Index,
     /// The number of partitions.
     pub partitions: u32,
-    /// The options that were set explicitly.
+    /// The options that were set explicitly, or inherited from the [`TopicDefaults`].
     pub configs: BTreeMap<String, String>,
 }
 record!(Topic {
@@ -58,6 +58,18 @@ impl Topic {
         is_legal && name.len() <= limits::TOPIC_NAME_BYTES_MAX && !matches!(name, "" | "." | "..")
     }
 }
+
+/// New values of options. `None` restores the default.
+pub type ConfigChanges = BTreeMap<String, Option<String>>;
+
+/// The cluster's defaults for options. Each topic stores the values that it inherits, so a copy in another cluster retains them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TopicDefaults {
+    pub configs: BTreeMap<String, String>,
+    /// The inherited options, by topic.
+    pub inherited: BTreeMap<String, BTreeSet<String>>,
+}
+record!(TopicDefaults { configs, inherited });
 
 /// Changes a plain topic.
 #[derive(Debug, Clone, PartialEq, Eq)]

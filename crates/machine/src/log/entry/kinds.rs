@@ -245,6 +245,8 @@ kinds! {
     70 PauseCalls(body: calls::Pause) [Clients, MayUseReserve, Since(Feature::Calls)];
     /// Discards the values of reverted versions, or displaced values.
     71 PurgeRemainders(body: PurgeRemainders) [MayUseReserve, Since(Feature::Remainders)];
+    /// Changes the defaults of topic options.
+    72 SetTopicDefaults(body: topic::ConfigChanges) [MayUseReserve, Since(Feature::TopicDefaults)];
 }
 
 impl Body {

@@ -147,18 +147,21 @@ pub(crate) fn one_of_each() -> Vec<Body> {
         of_admission_and_backups(node),
         of_tiering(node),
         of_calls(),
-        of_remainders(),
+        of_level_4(),
     ]
     .concat()
 }
 
-fn of_remainders() -> Vec<Body> {
-    vec![Body::PurgeRemainders(crate::remainders::PurgeRemainders {
-        application: "ledger".into(),
-        table: Some("accounts".into()),
-        reverted: true,
-        displaced: false,
-    })]
+fn of_level_4() -> Vec<Body> {
+    vec![
+        Body::PurgeRemainders(crate::remainders::PurgeRemainders {
+            application: "ledger".into(),
+            table: Some("accounts".into()),
+            reverted: true,
+            displaced: false,
+        }),
+        Body::SetTopicDefaults([("retention.ms".into(), Some("-1".into()))].into()),
+    ]
 }
 
 fn of_tiering(node: NodeId) -> Vec<Body> {

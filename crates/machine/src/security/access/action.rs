@@ -1,9 +1,13 @@
 //! Actions that are checked against grants, and the action that each kind of entry requires.
 
 use crate::migration::model::lineage::LineageStep;
-use crate::{Action, Body, Catalog, ChangeId, HandoverStep, Right, Subject};
+use crate::{Acl, AclOperation, AclResource, Action, Body, Catalog, ChangeId, HandoverStep, Right, Subject};
 
 impl<'a> Action<'a> {
+    fn to_set_topic_defaults() -> Action<'a> {
+        Action::to(Right::Operate).or_acl(AclResource::Cluster, Acl::CLUSTER, &[AclOperation::AlterConfigs])
+    }
+
     /// Returns the permission to take a step of a change, which depends on the kind of change.
     #[must_use]
     pub fn to_control_change(catalog: &'a Catalog, change: ChangeId) -> Action<'a> {
@@ -51,6 +55,7 @@ impl Body {
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
+            Body::SetTopicDefaults(_) => Action::to_set_topic_defaults(),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
             Body::Genesis(_)

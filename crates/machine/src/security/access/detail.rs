@@ -59,6 +59,7 @@ impl Body {
             Body::ControlJournal(request) => request.application.clone(),
             Body::StepLineage(step) => step.detail(),
             Body::ChangeAccess(requested) => requested.detail(),
+            Body::SetTopicDefaults(changes) => topic_defaults(changes),
             Body::ChangeTopic(requested) => requested.detail(),
             Body::PlanSecurity(plan) => security(&catalog.cluster.security, &plan.security),
             Body::ChangeAdmission(requested) => admission(requested),
@@ -157,4 +158,11 @@ fn describe_purge(request: &crate::remainders::PurgeRemainders) -> String {
     let reverted = if request.reverted { " reverted" } else { "" };
     let displaced = if request.displaced { " displaced" } else { "" };
     format!("{}.{table}{reverted}{displaced}", request.application)
+}
+
+fn topic_defaults(changes: &crate::kafka::ConfigChanges) -> String {
+    let changes = changes
+        .iter()
+        .map(|(name, value)| format!("{name} {}", value.as_deref().unwrap_or("unset")));
+    changes.take(LISTED_MAX).collect::<Vec<_>>().join(", ")
 }

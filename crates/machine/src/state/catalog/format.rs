@@ -117,6 +117,7 @@ const PARTS: &[Part] = &[
     field!(renames),
     field!(precopy),
     field!(cluster.access.acls),
+    field!(topic_defaults),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

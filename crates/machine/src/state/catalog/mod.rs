@@ -13,7 +13,7 @@ mod section;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::kafka::{Topic, replies_of};
+use crate::kafka::{Topic, TopicDefaults, replies_of};
 use crate::migration::model::journal::{Journal, journal_of};
 use crate::migration::model::lineage::Lineage;
 use crate::migration::model::replication::{Origin, Replication};
@@ -81,6 +81,7 @@ pub struct Catalog {
     pub written: BTreeMap<TableId, TimeMs>,
     /// Plain topics, by name.
     pub topics: Section<BTreeMap<String, Topic>>,
+    pub topic_defaults: Section<TopicDefaults>,
     /// Summaries of the versions that were moved out of `applications` and `contracts`, by application.
     pub archived: Section<BTreeMap<String, ArchiveSummary>>,
     /// The journals of the applications that take part in a verified migration.

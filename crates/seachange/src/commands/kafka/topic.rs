@@ -1,6 +1,6 @@
 //! `seachange topic`: manages plain Kafka topics.
 
-use client::wire::TopicRequest;
+use client::wire::{TopicDefaults, TopicRequest};
 use environment::Environment;
 use machine::kafka::{ChangeTopic, TopicStep};
 use machine::limits::LARGE_KAFKA_BATCH_BYTES_MAX;
@@ -23,6 +23,15 @@ pub enum Command {
     /// Permanently delete a topic with its records and committed offsets
     #[command(after_help = "Example:\n  seachange topic delete orders")]
     Delete(TopicArguments),
+    /// Show or change the defaults of topic configs
+    #[command(after_help = "Example:\n  seachange topic defaults --config retention.ms=-1")]
+    Defaults {
+        /// Default to set, which also applies to existing topics; an empty value restores the built-in default
+        #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+        config: Vec<(String, String)>,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
 }
 
 /// Arguments that identify a topic.
@@ -71,6 +80,7 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = |named: &TopicArguments| named.cluster.admin(&environment);
         let (named, done, changed) = match &self {
+            Command::Defaults { config, cluster } => return defaults(config, cluster, &environment).await,
             Command::List(cluster) => return list(cluster, &environment).await,
             Command::Create(arguments @ ConfigureArguments { named, .. }) => {
                 let created = admin(named)?.create_topic(&named.topic, &arguments.request()).await?;
@@ -126,4 +136,26 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
             configs.collect::<Vec<_>>().join(" "),
         ]
     })
+}
+
+async fn defaults(
+    configs: &[(String, String)],
+    cluster: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let (admin, mut changes) = (cluster.admin(environment)?, TopicDefaults::default());
+    if !configs.is_empty() {
+        changes.configs = configs.iter().cloned().collect();
+        admin.alter_topic_defaults(&changes).await?;
+    }
+    let defaults = admin.topic_defaults().await?;
+    let text = if defaults.configs.is_empty() {
+        "The built-in defaults apply.".to_owned()
+    } else {
+        output::table(
+            ["config", "default"],
+            defaults.configs.clone().into_iter().map(Into::into),
+        )
+    };
+    cluster.print(&defaults, text)
 }

@@ -6,4 +6,4 @@ mod topic;
 
 pub use group::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
 pub use record::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
-pub use topic::{TopicChanged, TopicList, TopicRecord, TopicRequest};
+pub use topic::{TopicChanged, TopicDefaults, TopicList, TopicRecord, TopicRequest};

@@ -46,3 +46,12 @@ pub struct TopicChanged {
     /// The index of the log entry that changed the topic.
     pub index: u64,
 }
+
+/// The cluster's defaults for topic configs, or a change to them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct TopicDefaults {
+    /// The values, by topic config. In a change, an empty value restores the built-in default.
+    pub configs: BTreeMap<String, String>,
+}
