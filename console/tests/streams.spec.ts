@@ -96,6 +96,23 @@ test("a topic can be tailed, searched and paged", async ({ page, startCluster })
   await expect(page.getByRole("link", { name: "orders" })).toHaveCount(0);
 });
 
+test("a group can be reset and deleted", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  await cluster.cli("topic", "create", "orders");
+  produce(cluster, "orders", orders(50));
+  await cluster.cli("group", "reset", "billing", "--topic", "orders", "--to", "latest");
+  await open(page, cluster, "/streams/groups");
+  await page.getByRole("link", { name: "billing" }).click();
+  await button(page, "Reset offsets").click();
+  await page.getByLabel("New position").fill("8");
+  await checkPage(page, "streams-group-reset");
+  await button(page.getByRole("dialog"), "Reset offsets").click();
+  await expect(page.getByRole("group", { name: "Total lag" })).toContainText("42");
+  await button(page, "Delete group").click();
+  await button(page.getByRole("dialog"), "Delete group").click();
+  await expect.poll(() => cluster.cli("group", "list")).not.toContain("billing");
+});
+
 test("a stream can be trimmed, but not by a reader", async ({ page, startCluster }) => {
   const cluster = await startCluster();
   const stream = "/streams/stream/ledger.transfers";

@@ -6,6 +6,7 @@ import type { Schemas } from "../../api/types";
 import { Card, Empty, Loaded, Page, Stat, Table, type Column } from "../../components";
 import { formatCount, plural } from "../../format";
 import { cli } from "../../format/shell";
+import { DeleteGroup, ResetGroup } from "./groupActions";
 import { GroupBadge, LastCommit, OffsetTable } from "./GroupTables";
 import { useGroups } from "./queries";
 import { lagOf, withNames } from "./source";
@@ -22,6 +23,14 @@ export function GroupPage(): ReactNode {
         ["Consumer groups", "/streams/groups"],
       ]}
       badges={group && <GroupBadge state={group.state} />}
+      actions={
+        group?.state && (
+          <>
+            <ResetGroup group={group} />
+            <DeleteGroup group={group} />
+          </>
+        )
+      }
       command={cli("group", "show", withNames([name]))}
     >
       <Loaded query={groups}>

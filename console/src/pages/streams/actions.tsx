@@ -123,7 +123,7 @@ interface ResetProps {
   position: Schemas["GroupPartition"];
 }
 
-/** Moves a consumer of a stream. Kafka clients reset the offsets in plain topics themselves. */
+/** Moves a consumer of a stream. */
 export function ResetConsumer({ group: { name, members }, position }: ResetProps): ReactNode {
   const [text, setText] = useState("");
   const { stream } = position;

@@ -2,8 +2,8 @@
 
 use super::Admin;
 use crate::Error;
-use crate::http::{escape, query_string};
-use crate::wire::{GroupList, GroupsParameters, RecordPage, RecordsParameters};
+use crate::http::{HttpRequest, escape, query_string};
+use crate::wire::{GroupChanged, GroupList, GroupReset, GroupsParameters, RecordPage, RecordsParameters};
 
 impl Admin {
     /// Reads a page of records from one partition of a plain topic.
@@ -28,6 +28,25 @@ impl Admin {
     pub async fn stream_records(&self, stream: &str, parameters: &RecordsParameters) -> Result<RecordPage, Error> {
         let path = format!("/v1/streams/{}/records{}", escape(stream), records_query(parameters));
         self.http.get_json(&path).await
+    }
+
+    /// Sets the offsets of a consumer group that has no members.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn reset_group(&self, name: &str, reset: &GroupReset) -> Result<GroupChanged, Error> {
+        self.http
+            .call(HttpRequest::post(format!("/v1/groups/{}/reset", escape(name)), "").json(reset)?)
+            .await
+    }
+
+    /// Deletes a consumer group that has no members, with its offsets.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn delete_group(&self, name: &str) -> Result<GroupChanged, Error> {
+        let request = HttpRequest::delete(format!("/v1/groups/{}", escape(name)));
+        self.http.call(request.header("content-type", "application/json")).await
     }
 
     /// Lists consumer groups with their members, offsets and lag.

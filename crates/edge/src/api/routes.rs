@@ -28,7 +28,7 @@ use crate::documents::collections::{
 };
 use crate::documents::listing;
 use crate::http::route::{Priority, Route, RouteMatch, RouteTable, Scope, Traffic};
-use crate::kafka::{group_routes, producer_ids, redirect, topic_routes};
+use crate::kafka::{group_changes, group_routes, producer_ids, redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
 use crate::migration::topics as topic_migrations;
@@ -180,6 +180,8 @@ routes! {
     Local    Ordinary Control  GET    "/v1/errors" => errors::list, Public;
     Local    Ordinary Control  GET    "/v1/errors/{code}" => errors::show, Public;
     Serving  Operator Control  GET    "/v1/groups" => group_routes::list, To(See);
+    Serving  Operator Control  DELETE "/v1/groups/{group}" => group_changes::delete, To(Consume);
+    Serving  Operator Control  POST   "/v1/groups/{group}/reset" => group_changes::reset, To(Consume);
     Local    Operator Control  GET    "/v1/handover" => handover::show, To(See);
     Local    Operator Control  POST   "/v1/handover" => handover::step, To(Operate);
     Local    Operator Control  GET    "/v1/handover/brokers" => redirect::brokers, To(See);

@@ -12,6 +12,7 @@ mod connection;
 mod coordinator;
 mod fetch;
 mod fetch_session;
+pub(crate) mod group_changes;
 pub(crate) mod group_routes;
 mod groups;
 mod leader_epoch;

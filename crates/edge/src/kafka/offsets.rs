@@ -227,7 +227,7 @@ pub(super) fn with_outcome(checked: ByTopic<(u32, Code)>, outcome: Code) -> ByTo
 }
 
 /// Returns the partitions in which `group` has a committed offset.
-fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
+pub(super) fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
     let mut topics = ByTopic::new();
     for (stream, _) in consumers.named(group) {
         let (topic, partition) = catalog

@@ -123,13 +123,21 @@ impl Api {
         body: Body,
         repeatable: bool,
     ) -> Result<Routed<Decision>, ApiError> {
-        self.authenticator
-            .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
+        // Each Kafka operation has its own caller and permission.
+        let is_attributed = !matches!(body, Body::Kafka(_));
+        if is_attributed {
+            self.authenticator
+                .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
+        }
         let bytes = request.body.len();
         let work = self.pending_write(request, bytes, repeatable);
         // Read the catalog on every attempt, because a newly started node may not know the cluster's level yet.
         let propose = || async {
-            let body = work.request.attribute(body.clone(), &self.cluster.catalog());
+            let body = if is_attributed {
+                work.request.attribute(body.clone(), &self.cluster.catalog())
+            } else {
+                body.clone()
+            };
             let proposal = self.router.propose(&work, &body);
             if access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
                 access_cutover::guard(&self.environment, &*self.cluster, proposal).await

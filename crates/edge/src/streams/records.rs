@@ -178,7 +178,7 @@ fn render(page: Page, extent: &Range<Offset>) -> RecordPage {
     rendered
 }
 
-fn explain(error: PartitionError) -> ApiError {
+pub(crate) fn explain(error: PartitionError) -> ApiError {
     match error {
         PartitionError::Read(error) => error.into(),
         PartitionError::Batch(error) if error.code != kafka::Code::REQUEST_TIMED_OUT => {

@@ -130,6 +130,14 @@ read_from_file! {
     file_milliseconds by milliseconds;
 }
 
+/// Parses a UTC time into Unix milliseconds.
+pub(crate) fn time_ms(text: &str) -> Result<u64, &'static str> {
+    let time = humantime::parse_rfc3339_weak(text).ok();
+    let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    let ms = since.and_then(|since| u64::try_from(since.as_millis()).ok());
+    ms.ok_or("expected a UTC time such as 2026-12-23T13:00:00Z")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -60,7 +60,7 @@ const TAGS: [(&str, &str); 11] = [
 
 /// The name, description and example of each path parameter that several operations share. An operation declares
 /// only its other path parameters, or one that it describes differently.
-const PATH_PARAMETERS: [(&str, &str, &str); 9] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
     ("app", "The application's name.", "ledger"),
     ("collection", "The collection.", "books"),
     ("holder", "A principal, or `group:NAME`.", "ada"),
@@ -69,6 +69,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 9] = [
     ("role", "The role's name.", "clerk"),
     ("stream", "The stream's name.", "ledger.transfers"),
     ("table", "The table's name.", "accounts"),
+    ("group", "The consumer group's name.", "billing"),
     ("topic", "The topic's name.", "orders"),
 ];
 

@@ -1,11 +1,11 @@
-//! `seachange group`: shows Kafka consumer groups.
+//! `seachange group`: shows, resets and deletes Kafka consumer groups.
 
-use client::wire::{Code, GroupRecord, GroupState, GroupsParameters};
+use client::wire::{Code, GroupChanged, GroupRecord, GroupReset, GroupState, GroupsParameters, ResetTarget};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
-use crate::cli::output;
+use crate::cli::{output, quantity};
 
 /// Commands of `group`.
 #[derive(Debug, clap::Subcommand)]
@@ -27,6 +27,44 @@ pub enum Command {
         #[command(flatten)]
         cluster: ClusterFlags,
     },
+    /// Set the offsets of a group that has no members
+    #[command(after_help = "Example:\n  seachange group reset billing --topic orders --to earliest")]
+    Reset {
+        /// Name of the group
+        name: String,
+        /// New position: earliest, latest, an offset, or a UTC time such as 2026-12-23T13:00:00Z
+        #[arg(long, value_name = "POSITION", value_parser = target)]
+        to: ResetTarget,
+        /// Topic to reset (default: all partitions in which the group has an offset)
+        #[arg(long)]
+        topic: Option<String>,
+        /// Reset only this partition
+        #[arg(long, requires = "topic")]
+        partition: Option<u32>,
+        /// Show the new offsets without storing them
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
+    /// Delete a group that has no members, with its offsets
+    #[command(after_help = "Example:\n  seachange group delete billing")]
+    Delete {
+        /// Name of the group
+        name: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
+}
+
+fn target(text: &str) -> Result<ResetTarget, &'static str> {
+    match (text, text.parse(), quantity::time_ms(text)) {
+        ("earliest" | "start", ..) => Ok(ResetTarget::Earliest),
+        ("latest" | "end", ..) => Ok(ResetTarget::Latest),
+        (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
+        (.., Ok(ms)) => Ok(ResetTarget::TimeMs(ms)),
+        _ => Err("expected earliest, latest, an offset, or a UTC time such as 2026-12-23T13:00:00Z"),
+    }
 }
 
 impl Command {
@@ -52,6 +90,28 @@ impl Command {
                     return Err(error.with_code(Code::UnknownConsumer.name()).into());
                 };
                 cluster.print(group, details(group))
+            }
+            Command::Reset {
+                name,
+                to,
+                topic,
+                partition,
+                dry_run,
+                cluster,
+            } => {
+                let mut reset = GroupReset::default();
+                (reset.to, reset.topic, reset.partition, reset.dry_run) = (to, topic, partition, dry_run);
+                let changed = cluster.admin(&environment)?.reset_group(&name, &reset).await?;
+                let note = if dry_run {
+                    "\nDry run: no offset was changed."
+                } else {
+                    ""
+                };
+                cluster.print(&changed, new_offsets(&changed) + note)
+            }
+            Command::Delete { name, cluster } => {
+                let deleted = cluster.admin(&environment)?.delete_group(&name).await?;
+                cluster.print(&deleted, format!("group {name:?} was deleted"))
             }
         }
     }
@@ -107,4 +167,17 @@ fn details(group: &GroupRecord) -> String {
         sections.push(output::table(heading, rows));
     }
     sections.join("\n\n")
+}
+
+fn new_offsets(changed: &GroupChanged) -> String {
+    let rows = changed.offsets.iter().map(|it| {
+        let previous = it.previous.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+        [
+            it.topic.clone(),
+            it.partition.to_string(),
+            previous,
+            it.offset.to_string(),
+        ]
+    });
+    output::table(["topic", "partition", "previous", "offset"], rows)
 }

@@ -1,7 +1,5 @@
 //! `seachange tail`: prints the events of a stream, or the records of a topic's partition.
 
-use std::time::UNIX_EPOCH;
-
 use client::wire::{Consistency, EventRecord, RecordsParameters};
 use client::{Admin, Events};
 use environment::{Environment, timeout};
@@ -26,7 +24,7 @@ pub struct Arguments {
     #[arg(long, value_name = "OFFSET", conflicts_with = "consumer")]
     pub from: Option<u64>,
     /// Start at the first event whose timestamp is at or after this UTC time, such as 2026-12-23T13:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time_ms, conflicts_with_all = ["from", "consumer"])]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::quantity::time_ms, conflicts_with_all = ["from", "consumer"])]
     pub since: Option<u64>,
     /// Read the contacted node's local state, which may be out of date, without confirming with the leader
     #[arg(long, conflicts_with = "consumer")]
@@ -61,13 +59,6 @@ With --consumer, each event is printed at least once. The position is committed 
 every 1,000 events or every second, at the end, and on Ctrl-C. If tail is killed, it repeats the last few events when it
 resumes. If its output is closed, as by `head`, it commits nothing further; use --limit instead. To commit an event only
 after processing it, read with --commit none and run `seachange consumer commit` yourself.";
-
-fn parse_time_ms(text: &str) -> Result<u64, &'static str> {
-    let time = humantime::parse_rfc3339_weak(text).ok();
-    let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let ms = since.and_then(|since| u64::try_from(since.as_millis()).ok());
-    ms.ok_or("expected a UTC time such as 2026-12-23T13:00:00Z")
-}
 
 /// When to commit a consumer's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

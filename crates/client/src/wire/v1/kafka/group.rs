@@ -116,3 +116,63 @@ pub struct GroupPartition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
 }
+
+/// The request of `POST /v1/groups/{group}/reset`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+#[serde(deny_unknown_fields)]
+pub struct GroupReset {
+    /// The new position in each partition.
+    pub to: ResetTarget,
+    /// The topic to reset. The default is every partition in which the group has an offset.
+    #[serde(default)]
+    pub topic: Option<String>,
+    /// The only partition of `topic` to reset.
+    #[serde(default)]
+    pub partition: Option<u32>,
+    /// Whether to return the new offsets without storing them.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A position in a partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+#[serde(rename_all = "snake_case")]
+pub enum ResetTarget {
+    /// The oldest retained record.
+    #[default]
+    Earliest,
+    /// The end of the partition.
+    Latest,
+    /// This offset, or the nearest one that the partition has.
+    Offset(u64),
+    /// The first record with at least this timestamp, in Unix milliseconds, or else the end.
+    TimeMs(u64),
+}
+
+/// The result of resetting or deleting a group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct GroupChanged {
+    /// The offsets that a reset sets.
+    pub offsets: Vec<ResetOffset>,
+}
+
+/// A group's offset in one partition, before and after a reset.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ResetOffset {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// The offset before the reset, if there was one.
+    pub previous: Option<u64>,
+    /// The offset of the next record that the group reads.
+    pub offset: u64,
+}

@@ -4,6 +4,9 @@ mod group;
 mod record;
 mod topic;
 
-pub use group::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
+pub use group::{
+    GroupChanged, GroupList, GroupMember, GroupPartition, GroupRecord, GroupReset, GroupState, GroupsParameters,
+    ResetOffset, ResetTarget,
+};
 pub use record::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
 pub use topic::{TopicChanged, TopicDefaults, TopicList, TopicRecord, TopicRequest};
