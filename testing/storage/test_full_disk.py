@@ -19,6 +19,8 @@ UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
 # A request that uses the reserve must not exceed 64 KiB.
 DELETIONS_MAX = 500
+# The deletion of a row with such a key writes almost as much as the row.
+LONG_PREFIX = "https://example.org/" + "p" * 60
 
 
 class FullDisk(unittest.TestCase):
@@ -27,7 +29,7 @@ class FullDisk(unittest.TestCase):
         self.node, self.clock = Node(self.workspace, "a", "--disk-reserve-bytes=32MiB"), Clock(self.workspace)
         self.node.data.mkdir()
         self.start(4, BINARY)
-        self.model, self.batches = Model(), 0
+        self.model, self.batches, self.prefix = Model(), 0, ""
 
     def start(self, level, *program, mib=128):
         """Starts the node on an empty disk."""
@@ -47,7 +49,7 @@ class FullDisk(unittest.TestCase):
     def insert(self, size):
         """Writes a batch of new documents. Returns false if the disk is full."""
         self.batches += 1
-        return self.put((f"{self.batches:05}-{row}" for row in range(BATCH_BYTES // size)), size)
+        return self.put((f"{self.prefix}{self.batches:05}-{row}" for row in range(BATCH_BYTES // size)), size)
 
     def put(self, keys, size):
         try:
@@ -71,14 +73,18 @@ class FullDisk(unittest.TestCase):
 
         self.node.until("a full disk", is_full, interval=0.5)
 
+    def delete_half(self):
+        """Every file retains half of its rows, so only a compaction can free space."""
+        keys = list(self.model.rows)
+        for start in range(0, len(keys), 2 * DELETIONS_MAX):
+            self.model.delete(self.node, keys[start : start + 2 * DELETIONS_MAX : 2])
+
     def check(self, size):
         self.fill(size)
         keys = list(self.model.rows)
         print(f"full with {len(keys)} documents", end=" ", file=sys.stderr)
         self.assertGreater(len(keys) * size, 8 << 20)
-        # Every file retains half of its rows, so only a compaction can free space.
-        for start in range(0, len(keys), 2 * DELETIONS_MAX):
-            self.model.delete(self.node, keys[start : start + 2 * DELETIONS_MAX : 2])
+        self.delete_half()
         while len(self.model.rows) < len(keys) * 5 // 8:
             self.node.until("writes to resume", lambda: self.insert(size), interval=0.5)
         self.model.check(self.node)
@@ -175,15 +181,34 @@ class FullDisk(unittest.TestCase):
             self.assertEqual(rejected.exception.code, "disk_full")
         self.node.call("POST", f"{commands}/turn", "b")
 
+    def upgrade(self):
+        self.node.process.stdin.write(b"\n")
+        self.node.process.stdin.flush()
+        self.node.until("support for level 4", lambda: self.node.call("GET", "/v1/level").get("next"))
+
+    def test_deletions_retain_second_copy(self):
+        self.start(4, BINARY, mib=200)
+        self.prefix = LONG_PREFIX
+        self.check(64)
+        self.assertNotIn("no space for a copy", self.node.log.read_text())
+
+    def test_disk_filled_by_release_recovers(self):
+        self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
+        self.fill(1024)
+        self.upgrade()
+        self.node.call("POST", "/v1/level/raise", {})
+        self.node.until("the conversion", lambda: "state_live_bytes" in self.node.request("GET", "/metrics").decode())
+        self.delete_half()
+        self.await_writes()
+        self.model.check(self.node)
+
     def test_full_node_raises_its_level(self):
         self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
         for _ in range(32):
             self.assertTrue(self.insert(4096))
         self.node.verify()
         self.leave_free(31)
-        self.node.process.stdin.write(b"\n")
-        self.node.process.stdin.flush()
-        self.node.until("support for level 4", lambda: self.node.call("GET", "/v1/level").get("next"))
+        self.upgrade()
         self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") < 32 << 20)
         self.node.call("POST", "/v1/level/raise", {})
         # The remaining rows must fit twice, because the node has not copied them yet.

@@ -13,9 +13,13 @@ use crate::raft::Group;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::repair::delete_damaged_logs;
+use crate::storage::snapshots::Compaction;
 
 /// The number of rounds without an attempt after which a partial download is deleted.
 const DOWNLOAD_ROUNDS_MAX: u32 = 1200;
+
+/// The number of rounds for which a compaction must lack space before the only voter gives up its second copy.
+const STARVED_ROUNDS_MIN: u32 = 6;
 
 /// Monitors free disk space, and purges the log when space is low.
 pub async fn run(
@@ -26,30 +30,26 @@ pub async fn run(
     log_keep_entries: u64,
 ) {
     watch.report_rounds("disk monitor");
-    let (mut rounds_since_download, mut has_discarded) = (0, false);
+    let (mut rounds_since_download, mut starved_rounds, mut has_discarded) = (0, 0_u32, false);
     while watch.pause(MAINTENANCE_INTERVAL).await {
+        let is_alone = watch.catalog().voters.len() <= 1;
         let free = maintenance.lifecycle().free_bytes();
         match maintenance.backend().map_or(Ok(None), |backend| backend.usage()) {
             Ok(Some(mut usage)) => {
-                maintenance
-                    .snapshot_store()
-                    .set_starved_bytes(if usage.reclaim == Reclaim::Starved {
-                        usage.working_bytes
-                    } else {
-                        0
-                    });
+                starved_rounds = if usage.reclaim == Reclaim::Starved {
+                    starved_rounds.saturating_add(1)
+                } else {
+                    0
+                };
+                let compaction = match usage.reclaim {
+                    Reclaim::NotDue => Compaction::Idle,
+                    Reclaim::Starved if starved_rounds > STARVED_ROUNDS_MIN => Compaction::Starved(usage.working_bytes),
+                    Reclaim::Starved | Reclaim::Running => Compaction::Pending,
+                };
                 let unsaved = watch.state.activity.unsaved_bytes.load(Ordering::Relaxed);
                 (usage.stored_bytes, usage.working_bytes) =
                     (usage.stored_bytes + unsaved, usage.working_bytes + unsaved);
-                let is_alone = watch.catalog().voters.len() <= 1;
-                disk_space.record_with_working_space(
-                    free,
-                    working_space(&maintenance, usage, is_alone, disk_space.above_reserve()),
-                );
-                if let Some(backend) = maintenance.backend() {
-                    backend.set_low_on_space(disk_space.above_reserve() <= usage.stored_bytes / 8);
-                }
-                maintenance.wake_applier(disk_space.is_low());
+                record_usage(&maintenance, &disk_space, (free, usage), compaction, is_alone);
                 if !has_discarded && !maintenance.has_unverified_files() {
                     has_discarded = maintenance
                         .backend()
@@ -84,15 +84,36 @@ pub async fn run(
     }
 }
 
+/// Holds back the space that the state's background jobs need, and tells them whether space is low. Blocks.
+fn record_usage(
+    maintenance: &Maintenance,
+    disk_space: &DiskSpace,
+    (free, usage): (u64, Usage),
+    compaction: Compaction,
+    is_alone: bool,
+) {
+    let snapshot_store = maintenance.snapshot_store();
+    snapshot_store.set_compaction(compaction);
+    disk_space.record_with_working_space(free, working_space(maintenance, usage, is_alone, disk_space));
+    let is_reclaiming = compaction == Compaction::Pending
+        || snapshot_store.is_busy()
+        || snapshot_store.copy_blocks_compaction(disk_space.snapshot_budget());
+    disk_space.record_reclaiming(is_alone && is_reclaiming);
+    if let Some(backend) = maintenance.backend() {
+        backend.set_low_on_space(disk_space.above_reserve() <= usage.stored_bytes / 8);
+    }
+    maintenance.wake_applier(disk_space.is_low());
+}
+
 /// Returns the free space that a compaction of the whole state needs, with the copy that a lone node has yet to make. Without it,
 /// deleting rows could not free any space. Blocks.
-fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_bytes: u64) -> u64 {
+fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, disk_space: &DiskSpace) -> u64 {
     // Until the rows of a converted state are counted, its garbage would count too.
     if usage.live_bytes.is_none() {
         return 0;
     }
     // The exact amount matters only near the limit.
-    if spare_bytes / 4 > usage.stored_bytes {
+    if disk_space.above_reserve() / 4 > usage.stored_bytes {
         return usage.working_bytes;
     }
     let lifecycle = maintenance.lifecycle();
@@ -100,8 +121,13 @@ fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, spare_
         lifecycle.state_directory(lifecycle.metadata().generation),
         lifecycle.data().join("snapshots"),
     ];
+    let deletion_bytes = if is_alone {
+        disk_space.deletion_bytes(usage.stored_bytes)
+    } else {
+        0
+    };
     // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
-    peak_bytes(usage, is_alone).saturating_sub(disk_usage(&directories))
+    (peak_bytes(usage, is_alone) + deletion_bytes).saturating_sub(disk_usage(&directories))
 }
 
 /// Returns the most space that the state and its snapshots need at once.

@@ -49,6 +49,8 @@ pub async fn run(
         let applied = applied_bytes.load(Ordering::Relaxed);
         let added = applied - std::mem::replace(&mut counted, applied);
         pending_bytes += added;
+        snapshot_store.set_purgeable_bytes(pending_bytes.saturating_sub(LOG_KEEP_BYTES_MIN));
+        backoff.observe(snapshot_store.copy_blocks_compaction(disk_space.snapshot_budget()));
         if added >= BUSY_BYTES {
             quiet_since = watch.now();
         }
@@ -153,7 +155,7 @@ fn blocked_work(maintenance: &Maintenance, disk_space: &DiskSpace, is_alone: boo
     }
     let missing = usage.working_bytes.saturating_sub(disk_space.snapshot_budget());
     Some(format!(
-        "the compaction of its deleted rows, which needs about {} MiB more: delete more rows or other files",
+        "the compaction of its deleted rows, which needs about {} MiB more",
         missing.div_ceil(1 << 20).max(1)
     ))
 }
@@ -165,9 +167,17 @@ struct Backoff {
     until: Instant,
     /// The most space that a failed attempt has had.
     budget: u64,
+    blocks_compaction: bool,
 }
 
 impl Backoff {
+    /// Ends the delay when a compaction starts to wait for the snapshot, which then needs no space.
+    fn observe(&mut self, blocks_compaction: bool) {
+        if !std::mem::replace(&mut self.blocks_compaction, blocks_compaction) && blocks_compaction {
+            self.until = Instant::default();
+        }
+    }
+
     fn fail(&mut self, now: Instant, budget: u64) {
         self.delay = (self.delay * 2).clamp(MAINTENANCE_INTERVAL, RETRY_DELAY_MAX);
         (self.until, self.budget) = (now + self.delay, self.budget.max(budget));

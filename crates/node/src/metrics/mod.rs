@@ -274,7 +274,7 @@ impl Metrics {
             SubmitError::Overloaded(reason) => {
                 refused.overloaded.increment();
                 if let Some(also) = self.overload_warnings.happened(self.clock.now()) {
-                    warn!(node = %self.node, reason, also_since_the_last_line = also, "rejecting requests because the queue is full");
+                    warn!(node = %self.node, reason, also_since_the_last_line = also, "rejecting requests because the node is overloaded");
                 }
             }
         }

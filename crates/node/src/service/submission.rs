@@ -54,6 +54,14 @@ impl Handle {
     /// Checks that this node can accept `requests`, and returns a trial if its disk is full.
     fn accept(&self, requests: &[Request]) -> Result<(LeaderTerm, Option<Trial>), SubmitError> {
         match self.require_serving(Purpose::Normal) {
+            Err(rejection @ SubmitError::DiskFull(_)) if self.disk_space.delays_deletions() => {
+                let reason = "the node is reclaiming the disk space of earlier deletions";
+                Err(if requests.iter().all(Request::only_deletes_documents) {
+                    SubmitError::Overloaded(reason.to_owned())
+                } else {
+                    rejection
+                })
+            }
             Err(rejection @ SubmitError::DiskFull(_))
                 if requests.iter().all(|it| it.payload.len() <= RESERVE_ENTRY_BYTES_MAX) =>
             {

@@ -4,7 +4,7 @@
 //! reverted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::log::codec::Codec;
 use machine::{Body, Entry, Index, Request, RequestsBy, SubmitError};
@@ -70,7 +70,10 @@ struct Shared {
     /// The space that is held back for compactions, in addition to the reserve.
     headroom: AtomicU64,
     full_member_applied: AtomicU64,
-    lacks_snapshot_space: AtomicBool,
+    /// The budget in which the last snapshot did not fit.
+    insufficient_budget: Mutex<Option<u64>>,
+    /// The free space below which row deletions wait for a job that reclaims space.
+    deletion_floor: AtomicU64,
     /// The maintenance that is waiting for space.
     blocked_work: Mutex<Option<String>>,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
@@ -90,7 +93,8 @@ impl DiskSpace {
             blocked_work: Mutex::default(),
             headroom: AtomicU64::new(0),
             full_member_applied: AtomicU64::new(u64::MAX),
-            lacks_snapshot_space: AtomicBool::new(false),
+            insufficient_budget: Mutex::default(),
+            deletion_floor: AtomicU64::new(0),
             floor: AtomicU64::new(reserve / 2),
         }))
     }
@@ -131,13 +135,35 @@ impl DiskSpace {
 
     /// Records the result of an attempt to create a snapshot of at most `bytes` bytes.
     pub fn record_snapshot(&self, is_created: bool, bytes: u64) {
-        self.0
-            .lacks_snapshot_space
-            .store(!is_created && bytes > self.snapshot_budget(), Ordering::Relaxed);
+        *self.0.insufficient_budget.lock() =
+            Some(self.snapshot_budget()).filter(|budget| !is_created && bytes > *budget);
     }
 
     pub fn lacks_snapshot_space(&self) -> bool {
-        self.0.lacks_snapshot_space.load(Ordering::Relaxed)
+        self.0
+            .insufficient_budget
+            .lock()
+            .is_some_and(|budget| self.snapshot_budget() / 5 * 4 <= budget)
+    }
+
+    /// Returns the space that is held back for the log entries and tombstones of deletions, given the size of the state.
+    pub fn deletion_bytes(&self, stored_bytes: u64) -> u64 {
+        self.0.reserve.min(stored_bytes) / 2
+    }
+
+    /// Records whether the only voter is running a job that needs the space that is held back.
+    pub fn record_reclaiming(&self, is_reclaiming: bool) {
+        let floor = if is_reclaiming {
+            self.reserved() - self.0.reserve / 8
+        } else {
+            0
+        };
+        self.0.deletion_floor.store(floor, Ordering::Relaxed);
+    }
+
+    /// Returns whether further row deletions would take the space in which the earlier ones are being reclaimed.
+    pub fn delays_deletions(&self) -> bool {
+        self.free() < self.0.deletion_floor.load(Ordering::Relaxed)
     }
 
     pub fn record_blocked_work(&self, work: Option<String>) {

@@ -49,6 +49,17 @@ pub struct FileRequest {
 }
 machine::record!(FileRequest { list, file, from });
 
+/// The state of the compaction that reclaims the space of deleted rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Compaction {
+    #[default]
+    Idle,
+    /// It is running, or has only just found too little space.
+    Pending,
+    /// It has been waiting for this much free space.
+    Starved(u64),
+}
+
 /// The file snapshots that are in use.
 #[derive(Default)]
 pub(super) struct FileSnapshots {
@@ -126,16 +137,27 @@ impl SnapshotStore {
         self.files(self.newest()?.index)
     }
 
-    /// Records the space that a compaction is waiting for, or zero.
-    pub fn set_starved_bytes(&self, bytes: u64) {
-        self.0.starved_bytes.store(bytes, Ordering::Relaxed);
+    pub fn set_compaction(&self, compaction: Compaction) {
+        *self.0.compaction.lock() = compaction;
     }
 
-    /// Returns whether a waiting compaction fits in `budget` only without the copy of the state. The disk would then stay full.
+    pub fn set_purgeable_bytes(&self, bytes: u64) {
+        self.0.purgeable_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns whether a snapshot is being created or checked.
+    pub fn is_busy(&self) -> bool {
+        self.0.making.is_locked()
+    }
+
+    /// Returns whether a waiting compaction fits in `budget` only without the second copy of the state, which consists of the
+    /// newest snapshot and the log after it. The disk would then stay full.
     pub fn copy_blocks_compaction(&self, budget: u64) -> bool {
-        let wanted = self.0.starved_bytes.load(Ordering::Relaxed);
-        self.newest_files()
-            .is_some_and(|it| it.list.is_copy && wanted > budget && wanted - budget <= it.list.bytes())
+        let Compaction::Starved(wanted) = *self.0.compaction.lock() else {
+            return false;
+        };
+        let copy_bytes = self.created_bytes() + self.0.purgeable_bytes.load(Ordering::Relaxed);
+        self.newest_files().is_none_or(|it| it.list.is_copy) && wanted > budget && wanted - budget <= copy_bytes
     }
 
     /// Creates a file snapshot, and returns its size. A node that `is_alone` copies the files, so that it can repair itself.
@@ -192,7 +214,12 @@ impl SnapshotStore {
         if blocks_compaction || needed > self.budget() {
             // Before the first snapshot, the log is the second copy.
             let has_copy = self.newest_files().is_none_or(|newest| newest.list.is_copy);
-            if has_copy && !blocks_compaction && total > self.budget().saturating_add(self.created_bytes()) {
+            // A compaction's output takes space only until it is complete.
+            let can_wait = *self.0.compaction.lock() == Compaction::Pending;
+            if has_copy
+                && !blocks_compaction
+                && (can_wait || total > self.budget().saturating_add(self.created_bytes()))
+            {
                 let reason = format!(
                     "the copy of the state needs {needed} bytes, but only {} are not reserved",
                     self.budget()

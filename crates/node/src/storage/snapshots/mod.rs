@@ -2,6 +2,8 @@
 
 mod files;
 
+pub use files::Compaction;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -120,8 +122,9 @@ struct Shared {
     making: Mutex<()>,
     created_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
-    /// The space that a compaction is waiting for.
-    starved_bytes: AtomicU64,
+    compaction: Mutex<Compaction>,
+    /// The size of the log entries that a new snapshot would allow to be purged.
+    purgeable_bytes: AtomicU64,
     files: Mutex<FileSnapshots>,
 }
 
@@ -151,7 +154,8 @@ impl SnapshotStore {
             making: Mutex::default(),
             created_bytes: AtomicU64::new(made_bytes),
             reserve_bytes: AtomicU64::new(0),
-            starved_bytes: AtomicU64::new(0),
+            compaction: Mutex::default(),
+            purgeable_bytes: AtomicU64::new(0),
             files: Mutex::default(),
         }));
         store.load_files()?;

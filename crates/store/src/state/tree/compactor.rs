@@ -94,6 +94,9 @@ impl Compactor {
             drop(stage);
             if has_worked {
                 self.rounds += 1;
+                if self.rounds == ROUNDS_MAX {
+                    self.end_reclaim(Reclaim::NotDue);
+                }
             } else if !shared.wait() {
                 (self.ticks, self.pause) = (self.ticks.saturating_add(1), self.pause.saturating_sub(1));
             }
@@ -116,6 +119,14 @@ impl Compactor {
         );
         drop(version);
         step.map_or(Ok(false), |step| self.perform(step, is_urgent))
+    }
+
+    /// Records why a running reclaim has paused. Deletions may be waiting for it.
+    fn end_reclaim(&self, state: Reclaim) {
+        let mut reclaim = self.shared.reclaim.lock();
+        if self.stage == STAGES - 1 && *reclaim == Reclaim::Running {
+            *reclaim = state;
+        }
     }
 
     fn budget(&self, is_urgent: bool) -> u64 {
@@ -172,6 +183,7 @@ impl Compactor {
         if !is_complete && !control.is_closing() {
             warn!("cancelled a compaction, because the disk is almost full; it will be retried");
             control.has_orphans.store(true, Ordering::Relaxed);
+            self.end_reclaim(Reclaim::Starved);
         }
         Ok(is_complete)
     }
