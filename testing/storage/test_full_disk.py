@@ -4,9 +4,11 @@ import json
 import shutil
 import sys
 import unittest
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from backup_case import flip
 from clock import Clock
 from harness import BINARY
 from harness.cluster import ROOT
@@ -185,6 +187,25 @@ class FullDisk(unittest.TestCase):
         self.node.process.stdin.write(b"\n")
         self.node.process.stdin.flush()
         self.node.until("support for level 4", lambda: self.node.call("GET", "/v1/level").get("next"))
+
+    def test_former_member_repairs_full_disk(self):
+        self.start(4, BINARY, mib=400)
+        others = [Node(self.workspace, name) for name in "bc"]
+        for node in others:
+            node.start(f"--join={self.node.peer}")
+        self.node.until("the voters", lambda: sum(it["voter"] for it in self.node.status()["members"]) == 3)
+        for _ in range(200):
+            self.assertTrue(self.insert(64 << 10))
+        self.node.snapshot()
+        for node in others:
+            self.workspace.run("members", "remove", node.name, "--allow-degraded", f"--at={self.node.http}")
+        self.node.until("the copy", lambda: self.node.metric("snapshots_made_total") > 1)
+        flip(max(self.disk.glob("state/tree/blobs/*"), key=lambda path: path.stat().st_size))
+        self.add_ballast(30)
+        with suppress(Rejected, ConnectionError):
+            self.node.request("POST", "/v1/verify")
+        self.node.until("the rebuild", lambda: "rebuild_started" in self.node.log.read_text())
+        self.model.check(self.node)
 
     def test_deletions_retain_second_copy(self):
         self.start(4, BINARY, mib=200)

@@ -1,5 +1,6 @@
 """Damages the files of a cluster's only voter."""
 
+import shutil
 import unittest
 
 from backup_case import flip
@@ -21,3 +22,9 @@ class Repair(unittest.TestCase):
         self.assertTrue(self.node.call("POST", "/v1/verify").get("repairs"))
         self.assertNotIn("repairs", self.node.call("POST", "/v1/verify"))
         self.model.check(self.node)
+
+    def test_deleted_copy_is_replaced(self):
+        for directory in list(self.node.data.glob("snapshots/files-*")):
+            shutil.rmtree(directory)
+        self.node.until("a new copy", lambda: self.node.metric("snapshots_made_total") > 1)
+        self.assertNotIn("repairs", self.node.call("POST", "/v1/verify"))

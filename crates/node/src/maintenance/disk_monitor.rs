@@ -59,6 +59,7 @@ pub async fn run(
             Ok(None) => disk_space.record(free),
             Err(error) => return maintenance.lifecycle().state_failed(&error),
         }
+        maintenance.look_for_copied_files();
         if let Err(error) = maintenance.snapshot_store().release_unused() {
             warn!(%error, "cannot delete the files of an old snapshot");
         }

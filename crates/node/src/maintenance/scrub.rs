@@ -22,7 +22,8 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
     // A new node has nothing to verify before its first entry.
     watch.state.applied.reach(Index(1)).await;
     let mut rows_due_at = watch.now();
-    let is_awaited = || maintenance.delays_promotion() || maintenance.has_unverified_files();
+    let is_awaited =
+        || maintenance.delays_promotion() || maintenance.has_unverified_files() || maintenance.lacks_copied_files();
     loop {
         let mut retry_after = Duration::ZERO;
         let depth = if is_awaited() || watch.now() >= rows_due_at {

@@ -71,6 +71,7 @@ struct Shared {
     applied_state: Arc<AppliedState>,
     applier: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
+    lacks_copied_files: AtomicBool,
     /// Whether the rows of a converted or received state have been verified since the node started.
     has_verified_files: AtomicBool,
     /// Whether the node has been a permanent learner since it last verified its rows for a promotion.
@@ -160,6 +161,7 @@ impl Maintenance {
             applied_state: applied_state.clone(),
             applier,
             fetching: AtomicBool::new(false),
+            lacks_copied_files: AtomicBool::new(false),
             terms: TermHistory::read(lifecycle),
             providing: Default::default(),
             downloads: Mutex::default(),
@@ -170,6 +172,20 @@ impl Maintenance {
     /// Returns this node's snapshot store.
     pub fn snapshot_store(&self) -> &SnapshotStore {
         &self.0.snapshot_store
+    }
+
+    /// Checks that the files of the only voter's second copy exist. Blocks.
+    pub(crate) fn look_for_copied_files(&self) {
+        let store = &self.0.snapshot_store;
+        let is_incomplete = store
+            .newest_files()
+            .is_some_and(|it| it.list.is_copy && !store.has_files(&it));
+        self.0.lacks_copied_files.store(is_incomplete, Ordering::Relaxed);
+    }
+
+    /// Returns whether that check has failed, in which case a scrub must replace the snapshot.
+    pub(crate) fn lacks_copied_files(&self) -> bool {
+        self.0.lacks_copied_files.load(Ordering::Relaxed)
     }
 
     /// Returns whether a snapshot is being downloaded.
@@ -402,6 +418,7 @@ impl Maintenance {
             let failed = |error: StorageError| StorageProblem::Failed(error.to_string());
             self.create().await.map_err(failed)?;
             self.check_snapshots(&mut scanned.repairs).await.map_err(failed)?;
+            self.0.lacks_copied_files.store(false, Ordering::Relaxed);
             scanned.repairs.push(format!("replaced the newest snapshot: {error}"));
         }
         Ok(scanned)

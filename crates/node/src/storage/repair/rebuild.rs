@@ -64,6 +64,13 @@ async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairErro
         match (sound, missing) {
             (Ok(()), Ok(missing)) if missing.is_empty() => {
                 info!(index = %header.index, "rebuilding from this node's own snapshot and log");
+                if snapshot_store
+                    .newest_files()
+                    .is_some_and(|newest| disk.free_bytes(data).is_ok_and(|free| free / 2 < newest.list.bytes()))
+                {
+                    // An older snapshot may link the files of the damaged state, so that deleting the state would free nothing.
+                    snapshot_store.drop_older()?;
+                }
                 let bundle = Bundle {
                     snapshot: snapshot_store.directory().path(header.index),
                     streams: data.join(INCOMING),

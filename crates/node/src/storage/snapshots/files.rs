@@ -137,6 +137,15 @@ impl SnapshotStore {
         self.files(self.newest()?.index)
     }
 
+    /// Returns whether all files of a snapshot exist. Blocks.
+    pub fn has_files(&self, snapshot: &FileSnapshot) -> bool {
+        snapshot
+            .list
+            .files
+            .iter()
+            .all(|file| self.0.disk.exists(&snapshot.path_of(file)).unwrap_or(false))
+    }
+
     pub fn set_compaction(&self, compaction: Compaction) {
         *self.0.compaction.lock() = compaction;
     }

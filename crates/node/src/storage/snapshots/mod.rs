@@ -248,13 +248,7 @@ impl SnapshotStore {
     /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
     /// call blocks.
     pub fn is_complete(&self, header: &Header) -> bool {
-        let has_files = |it: Arc<FileSnapshot>| {
-            it.list
-                .files
-                .iter()
-                .all(|file| self.0.disk.exists(&it.path_of(file)).unwrap_or(false))
-        };
-        self.files(header.index).is_none_or(has_files)
+        self.files(header.index).is_none_or(|it| self.has_files(&it))
             && header.streams.iter().all(|(stream, extent)| {
                 let here = |base| {
                     let path = streams::segment_path(&self.0.streams, stream, base);
