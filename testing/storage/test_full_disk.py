@@ -213,6 +213,19 @@ class FullDisk(unittest.TestCase):
         self.check(64)
         self.assertNotIn("no space for a copy", self.node.log.read_text())
 
+    def test_level_waits_for_disk_space(self):
+        self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY, mib=300)
+        for _ in range(100):
+            self.assertTrue(self.insert(1024))
+        self.node.verify()
+        self.upgrade()
+        self.leave_free(48)
+        dry_run = partial(self.node.call, "POST", "/v1/level/raise", {"dry_run": True})
+        self.node.until("the warning", lambda: dry_run().get("warnings"))
+        self.node.until("the wait", lambda: "not enabled automatically" in str(self.node.call("GET", "/v1/health")))
+        (self.disk / "ballast").unlink()
+        self.node.until("the end of the warning", lambda: not dry_run().get("warnings"))
+
     def test_disk_filled_by_release_recovers(self):
         self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
         self.fill(1024)

@@ -86,7 +86,8 @@ pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelRes
             .collect();
         return Err(refused(reasons.join("; ")));
     }
-    let warnings = open_move_warnings(&catalog, next.level);
+    let mut warnings = open_move_warnings(&catalog, next.level);
+    warnings.extend(api.cluster.level_warning());
     let with_warnings = |mut response: LevelResponse| {
         response.warnings = warnings;
         response

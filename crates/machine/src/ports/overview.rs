@@ -302,6 +302,10 @@ pub trait Overview: Send + Sync {
     fn leader_waits(&self) -> Vec<LeaderWait> {
         Vec::new()
     }
+    /// Returns the reason why raising the level would stop a member's writes, if it would.
+    fn level_warning(&self) -> Option<String> {
+        None
+    }
     /// Returns the counts of applied commands. The default is for implementations that hold no state.
     fn command_counts(&self) -> CommandCounts {
         CommandCounts::default()

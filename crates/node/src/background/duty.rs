@@ -11,6 +11,8 @@ use crate::state::applied_state::AppliedSummary;
 
 /// The view of the cluster that a duty uses to decide which entries are due.
 pub(crate) struct LeaderView<'l> {
+    /// The reason why the level must not rise automatically, if there is one.
+    pub level_warning: Option<String>,
     /// The state machine's state after the last applied entry.
     pub(crate) summary: &'l AppliedSummary,
     /// The members, with their status as seen by this leader.

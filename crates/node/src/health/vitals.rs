@@ -142,6 +142,7 @@ impl Vitals {
             checkpoint_ms: milliseconds(running.max(previous)),
             may_lead: has_log && summary.parked.is_none() && verdict.fault.is_none(),
             space: self.disk_space.space(),
+            level_shortfall: self.disk_space.level_shortfall(),
             is_unverified,
             needs_reserve: (verdict.awaits_commit || lacks_tail) && self.disk_space.check(Purpose::Normal).is_err(),
             bytes_until_freed: matched

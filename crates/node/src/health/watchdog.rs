@@ -16,7 +16,7 @@ use crate::background::StateWatch;
 use crate::peer::report::{Report, Space};
 use crate::raft::View;
 use crate::state::progress::Progress;
-use crate::storage::history;
+use crate::storage::{FILE_SNAPSHOT_LEVEL, history};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The most that one round adds to a stall. A longer gap means that the whole process was suspended.
@@ -63,6 +63,7 @@ impl Watchdog {
             let responses = self.vitals.responses(now);
             let leader = view.leader.and_then(|leader| responses.get(&leader)?.as_ref());
             self.update_space(&responses, leader);
+            *self.watch.state.level_warning.lock() = self.level_warning(&responses);
             self.observe_deletions(&mut live_bytes_max);
             let stall = self.observe_local(&mut timers, &view, passed);
             let mut verdict = Verdict {
@@ -256,6 +257,22 @@ impl Watchdog {
             self.watch.state.applied.wake();
             self.group_changed.wake();
         }
+    }
+
+    fn level_warning(&self, responses: &Responses) -> Option<String> {
+        let others = responses
+            .iter()
+            .map(|(node, report)| (report.unwrap_or_default().level_shortfall, *node));
+        let (bytes, node) = others
+            .chain([(self.vitals.disk_space.level_shortfall(), self.vitals.group.node())])
+            .max()?;
+        (bytes > 0 && self.watch.catalog().cluster.level.0 + 1 == FILE_SNAPSHOT_LEVEL.0).then(|| {
+            let (name, mib) = (self.name(node), bytes.div_ceil(1 << 20));
+            format!(
+                "node {name} may reject writes at level {FILE_SNAPSHOT_LEVEL}, which reserves disk space for \
+                 compactions: give it at least {mib} MiB more"
+            )
+        })
     }
 
     fn name(&self, node: NodeId) -> String {

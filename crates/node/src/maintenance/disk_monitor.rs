@@ -56,7 +56,10 @@ pub async fn run(
                         .is_some_and(|backend| backend.discard_unconverted().is_ok());
                 }
             }
-            Ok(None) => disk_space.record(free),
+            Ok(None) => {
+                disk_space.record(free);
+                disk_space.record_level_need(space_after_conversion(&maintenance, &disk_space, is_alone));
+            }
             Err(error) => return maintenance.lifecycle().state_failed(&error),
         }
         maintenance.look_for_copied_files();
@@ -129,6 +132,18 @@ fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, disk_s
     };
     // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
     (peak_bytes(usage, is_alone) + deletion_bytes).saturating_sub(disk_usage(&directories))
+}
+
+/// Returns an upper bound on the [`working_space`] of a state that has not been converted yet. Blocks.
+fn space_after_conversion(maintenance: &Maintenance, disk_space: &DiskSpace, is_alone: bool) -> u64 {
+    let bytes = maintenance.backend().map_or(0, |backend| backend.directory_bytes());
+    let working = if is_alone {
+        2 * bytes + disk_space.deletion_bytes(bytes)
+    } else {
+        bytes
+    };
+    // File snapshots replace the snapshots of rows.
+    working.saturating_sub(maintenance.snapshot_store().created_bytes())
 }
 
 /// Returns the most space that the state and its snapshots need at once.

@@ -213,6 +213,7 @@ mod tests {
                 alive: node != 3 || third_lives,
             });
             let view = LeaderView {
+                level_warning: None,
                 summary: &summary,
                 members: &members,
                 caught_up: &near,
@@ -251,6 +252,7 @@ mod tests {
                 alive: node != 3 || third_lives,
             });
             let view = LeaderView {
+                level_warning: None,
                 summary: &summary,
                 members: &members,
                 caught_up: &BTreeSet::new(),
@@ -284,6 +286,7 @@ mod tests {
                 alive: node != 3 || old_is_alive,
             });
             let view = LeaderView {
+                level_warning: None,
                 summary: &summary,
                 members: &members,
                 caught_up: &[NodeId(4)].into(),

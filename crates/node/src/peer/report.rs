@@ -52,6 +52,8 @@ pub struct Report {
     pub bytes_until_freed: Option<u64>,
     /// Whether the member is receiving a snapshot, or has yet to compare its rows with the digest.
     pub is_unverified: bool,
+    /// The free bytes that the member would lack at the level of file snapshots.
+    pub level_shortfall: u64,
 }
 
 record!(Report {
@@ -65,7 +67,8 @@ record!(Report {
     space,
     needs_reserve,
     bytes_until_freed,
-    is_unverified
+    is_unverified,
+    level_shortfall
 });
 
 /// Decodes the member's wall-clock time in milliseconds, and its report unless its release sends none.

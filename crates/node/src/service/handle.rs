@@ -651,6 +651,10 @@ impl Overview for Handle {
         self.applied_state.leader_waits.lock().clone()
     }
 
+    fn level_warning(&self) -> Option<String> {
+        self.applied_state.level_warning.lock().clone()
+    }
+
     fn is_loading_code(&self) -> bool {
         let summary = self.applied_state.summary();
         let mut needed = summary.catalog.needed();

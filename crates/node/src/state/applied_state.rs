@@ -118,6 +118,8 @@ pub struct AppliedState {
     pub cluster_reports: ClusterReports,
     pub activity: ApplyActivity,
     pub rounds: Rounds,
+    /// The reason why raising the level would stop a member's writes, if it would.
+    pub level_warning: Mutex<Option<String>>,
     pub partition_waits: PartitionWaits,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.

@@ -74,6 +74,8 @@ struct Shared {
     insufficient_budget: Mutex<Option<u64>>,
     /// The free space below which row deletions wait for a job that reclaims space.
     deletion_floor: AtomicU64,
+    /// The free space that this node would lack if the level rose to that of file snapshots.
+    level_shortfall: AtomicU64,
     /// The maintenance that is waiting for space.
     blocked_work: Mutex<Option<String>>,
     /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
@@ -95,6 +97,7 @@ impl DiskSpace {
             full_member_applied: AtomicU64::new(u64::MAX),
             insufficient_budget: Mutex::default(),
             deletion_floor: AtomicU64::new(0),
+            level_shortfall: AtomicU64::new(0),
             floor: AtomicU64::new(reserve / 2),
         }))
     }
@@ -164,6 +167,20 @@ impl DiskSpace {
     /// Returns whether further row deletions would take the space in which the earlier ones are being reclaimed.
     pub fn delays_deletions(&self) -> bool {
         self.free() < self.0.deletion_floor.load(Ordering::Relaxed)
+    }
+
+    /// Records the `working` space that the next level would hold back. A node that is already full loses nothing by the raise.
+    pub fn record_level_need(&self, working: u64) {
+        let shortfall = if self.is_low() {
+            0
+        } else {
+            (working + self.0.reserve / 2).saturating_sub(self.free())
+        };
+        self.0.level_shortfall.store(shortfall, Ordering::Relaxed);
+    }
+
+    pub fn level_shortfall(&self) -> u64 {
+        self.0.level_shortfall.load(Ordering::Relaxed)
     }
 
     pub fn record_blocked_work(&self, work: Option<String>) {

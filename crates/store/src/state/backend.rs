@@ -93,6 +93,11 @@ pub trait Backend: Send + Sync {
         Ok(None)
     }
 
+    /// Returns the disk space that the backend's directory occupies. Blocks.
+    fn directory_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns a cheap estimate of the number of rows.
     fn approximate_rows(&self) -> u64;
 

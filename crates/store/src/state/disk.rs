@@ -149,6 +149,10 @@ impl Backend for DiskBackend {
         self.engine().approximate_rows()
     }
 
+    fn directory_bytes(&self) -> u64 {
+        super::files::disk_usage(std::slice::from_ref(&self.directory))
+    }
+
     fn usage(&self) -> Result<Option<Usage>, Error> {
         self.engine().usage()
     }

@@ -16,7 +16,8 @@ pub(crate) struct Levels(Option<(Level, Instant)>);
 
 impl Duty for Levels {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let Some(level) = unblocked_level(view).filter(|level| unconfirmed(view, *level).next().is_none()) else {
+        let is_safe = |level: &Level| view.level_warning.is_none() && unconfirmed(view, *level).next().is_none();
+        let Some(level) = unblocked_level(view).filter(is_safe) else {
             self.0 = None;
             return None;
         };
@@ -38,6 +39,9 @@ impl Duty for Levels {
                 RAISE_LEVEL_AFTER.saturating_sub(view.now - since).as_secs()
             )),
             None => unblocked_level(view).map(|level| {
+                if let Some(warning) = &view.level_warning {
+                    return format!("level {level} is not enabled automatically, because {warning}");
+                }
                 let names: Vec<String> = unconfirmed(view, level)
                     .map(|node| view.catalog().node_name(node))
                     .collect();
@@ -118,6 +122,7 @@ mod tests {
             ..AppliedSummary::default()
         };
         let view = LeaderView {
+            level_warning: None,
             summary: &summary,
             members: &[member(1), member(2)],
             caught_up: &BTreeSet::new(),

@@ -76,6 +76,7 @@ impl DutyLoop {
                         members: &members,
                         caught_up: &caught_up,
                         levels: &levels,
+                        level_warning: self.watch.state.level_warning.lock().clone(),
                         node: self.group.node(),
                         now: self.watch.now(),
                         log_time: self.clocks.log_time(),
