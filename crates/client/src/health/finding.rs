@@ -107,7 +107,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::MemberNotReady => "see the table of readiness reasons in docs/guides/monitoring.md",
         C::DiskFull | C::DiskSpaceLow => "free some disk space, or enlarge the disk",
         C::ClockSkew => "synchronize it",
-        C::FrequentElections => "check for a slow or unreliable network and for stalled machines (`seachange doctor`)",
+        C::FrequentElections => "check for an unreliable network, stalled machines and full disks (`seachange doctor`)",
         C::DigestMismatch => "see docs/runbooks/diverged-node.md",
         C::IntegrityProblem => "follow the instructions in the cause, and see the matching runbook in docs/runbooks",
         C::DuplicateNode => "stop the copy immediately, and see docs/runbooks/duplicate-node.md",

@@ -12,7 +12,7 @@ use tracing::{debug, info, warn};
 use super::fitness::Fitness;
 use super::probes::reaches;
 use crate::background::StateWatch;
-use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
+use crate::limits::{ELECTIONS_WINDOW, PEER_CALL_TIMEOUT, REACH_INTERVAL};
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::Kind;
 use crate::peer::messages::TransferReason;
@@ -51,10 +51,14 @@ impl LeadershipMonitor {
                 began: now,
                 handled: Index::default(),
                 parked_since: None,
+                had_space_at: now,
                 next: now,
                 direct_commands: (now, self.fitness.direct_commands()),
             });
             tenure.parked_since = summary.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
+            if !self.disk_space.is_low() {
+                tenure.had_space_at = now;
+            }
             let request = summary.catalog.cluster.members.leadership_request;
             // Ignore transfer requests from earlier terms, which have already succeeded or failed.
             let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
@@ -134,6 +138,7 @@ struct Tenure {
     /// Index of the last leadership transfer request that this leader has handled.
     handled: Index,
     parked_since: Option<Instant>,
+    had_space_at: Instant,
     /// Earliest time of the next handover attempt.
     next: Instant,
     /// The time of the last sample, and the number of commands received directly from clients until then.
@@ -141,6 +146,13 @@ struct Tenure {
 }
 
 impl Tenure {
+    /// Returns whether a shortage justifies a transfer. Members with equal disks briefly lack space for compactions in turn, so a
+    /// recently elected leader first waits for its own.
+    fn lacks_space(&self, disk_space: &DiskSpace, now: Instant) -> bool {
+        let waits = now - self.began < ELECTIONS_WINDOW && now - self.had_space_at < HANDOVER_RETRY;
+        disk_space.is_low() && !(waits && disk_space.has_reserve())
+    }
+
     /// Returns the reason why this node should not lead, if any, and the condition to send to the candidates.
     fn handover_reason(
         &self,
@@ -153,7 +165,7 @@ impl Tenure {
             () if monitor.watch.catalog().is_drained(monitor.group.node()) => Some(("it is about to be stopped", None)),
             // Nodes of the first release cannot report whether they have more disk space.
             () if !monitor.watch.catalog().has(Feature::Members) => None,
-            () if monitor.disk_space.is_low() => Some(("it is low on disk space", None)),
+            () if self.lacks_space(&monitor.disk_space, now) => Some(("it is low on disk space", None)),
             () if monitor.fitness.is_slow() && now - self.began >= SLOW_TENURE_MIN => {
                 let slowness = monitor.fitness.slowness();
                 Some(("it is slow", Some(TransferReason::Slow { slowness })))

@@ -199,6 +199,11 @@ impl DiskSpace {
         self.free() < self.reserved()
     }
 
+    /// Returns whether the configured reserve is free, even if the space for compactions is not.
+    pub fn has_reserve(&self) -> bool {
+        self.free() >= self.0.reserve
+    }
+
     /// Returns the free space that is not reserved.
     pub fn above_reserve(&self) -> u64 {
         self.free().saturating_sub(self.reserved())
