@@ -1,6 +1,7 @@
 """Fills a small tmpfs, which exists only in the node's private mount namespace."""
 
 import json
+import os
 import shutil
 import sys
 import unittest
@@ -15,7 +16,7 @@ from harness.cluster import ROOT
 from model import COLLECTION, Model
 from node import LEVEL_3_BINARY, Node, Rejected, Workspace
 
-MOUNT = 'mount -t tmpfs -o size={}m,mode=700 tmpfs "$0" && exec "$@"'
+MOUNT = 'mount -t tmpfs -o size={}m,nr_inodes=4096,mode=700 tmpfs "$0" && exec "$@"'
 # Runs the first binary until a line arrives on standard input, and then the second.
 UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
@@ -206,6 +207,15 @@ class FullDisk(unittest.TestCase):
             self.node.request("POST", "/v1/verify")
         self.node.until("the rebuild", lambda: "rebuild_started" in self.node.log.read_text())
         self.model.check(self.node)
+
+    def test_lack_of_inodes_rejects_writes(self):
+        (self.disk / "files").mkdir()
+        for number in range(os.statvfs(self.disk).f_favail - 20):
+            (self.disk / f"files/{number}").touch()
+        self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") < 32 << 20)
+        self.assertFalse(self.insert(4096))
+        shutil.rmtree(self.disk / "files")
+        self.await_writes()
 
     def test_deletions_retain_second_copy(self):
         self.start(4, BINARY, mib=200)

@@ -67,6 +67,10 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Returns the available space, in bytes, on the file system that contains `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// Like [`Disk::free_bytes`], but lower if the file system can create only a few more files.
+    fn usable_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.free_bytes(path)
+    }
     /// Returns whether `path` is inaccessible to other users.
     fn is_private(&self, _path: &Path) -> io::Result<bool> {
         Ok(true)

@@ -11,6 +11,8 @@ const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 /// Permission bits for the group and other users.
 const OTHERS: u32 = 0o077;
+/// The number of free inodes below which each counts as 1 MiB of free space, so that the reserve covers inodes too.
+const INODES_MIN: u64 = 256;
 
 /// The operating system's file system.
 pub struct RealDisk;
@@ -137,6 +139,22 @@ impl Disk for RealDisk {
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         let space = rustix::fs::statvfs(path)?;
         Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    fn usable_bytes(&self, path: &Path) -> io::Result<u64> {
+        let space = rustix::fs::statvfs(path)?;
+        let bytes = space.f_bavail.saturating_mul(space.f_frsize);
+        // Some file systems report no free inodes because they have no limit.
+        let is_exhausted = || {
+            let probe = path.join("inode-probe");
+            let created = fs::File::create(&probe).and_then(|_| fs::remove_file(&probe));
+            created.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+        };
+        Ok(match space.f_favail {
+            0 if space.f_files > 0 && is_exhausted() => 0,
+            inodes @ 1..INODES_MIN => bytes.min(inodes << 20),
+            _ => bytes,
+        })
     }
 
     fn is_private(&self, path: &Path) -> io::Result<bool> {

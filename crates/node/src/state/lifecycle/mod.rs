@@ -98,7 +98,7 @@ impl Lifecycle {
     /// Returns the free disk space in bytes. If the query fails, assumes that there is enough, because writes will
     /// report a full disk themselves.
     pub fn free_bytes(&self) -> u64 {
-        let free = self.0.disk.free_bytes(&self.0.data).unwrap_or(u64::MAX);
+        let free = self.0.disk.usable_bytes(&self.0.data).unwrap_or(u64::MAX);
         self.0.free.store(free, Ordering::Relaxed);
         free
     }
