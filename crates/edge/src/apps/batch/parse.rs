@@ -33,8 +33,11 @@ pub(super) fn batch(
 ) -> Result<Batch, ApiError> {
     // Stop splitting just past the command limit. Otherwise a body that consists of line breaks would cause an
     // allocation of 16 times its size.
-    let mut lines: Vec<&[u8]> = body.splitn(BATCH_COMMANDS_MAX + 2, |byte| *byte == b'\n').collect();
-    // Allow a trailing newline.
+    let mut lines: Vec<&[u8]> = body
+        .trim_ascii_end()
+        .splitn(BATCH_COMMANDS_MAX + 2, |byte| *byte == b'\n')
+        .collect();
+    // An empty body has one empty line.
     if lines.last().is_some_and(|last| last.trim_ascii().is_empty()) {
         lines.pop();
     }
