@@ -1,5 +1,6 @@
 //! Tests of individual Kafka protocol requests. Tests with real clients are in `testing/kafka`.
 
+mod administration;
 mod bad_input;
 mod http;
 mod migration;
