@@ -21,9 +21,9 @@ MOUNT = 'mount -t tmpfs -o size={}m,nr_inodes=4096,mode=700 tmpfs "$0" && exec "
 UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
 # A request that uses the reserve must not exceed 64 KiB.
-DELETIONS_MAX = 500
+DELETIONS_MAX = 400
 # The deletion of a row with such a key writes almost as much as the row.
-LONG_PREFIX = "https://example.org/" + "p" * 60
+LONG_SUFFIX = "p" * 80
 
 
 class FullDisk(unittest.TestCase):
@@ -32,7 +32,7 @@ class FullDisk(unittest.TestCase):
         self.node, self.clock = Node(self.workspace, "a", "--disk-reserve-bytes=32MiB"), Clock(self.workspace)
         self.node.data.mkdir()
         self.start(4, BINARY)
-        self.model, self.batches, self.prefix = Model(), 0, ""
+        self.model, self.batches, self.suffix = Model(), 0, ""
 
     def start(self, level, *program, mib=128):
         """Starts the node on an empty disk."""
@@ -52,7 +52,7 @@ class FullDisk(unittest.TestCase):
     def insert(self, size):
         """Writes a batch of new documents. Returns false if the disk is full."""
         self.batches += 1
-        return self.put((f"{self.prefix}{self.batches:05}-{row}" for row in range(BATCH_BYTES // size)), size)
+        return self.put((f"{self.batches:05}-{row}{self.suffix}" for row in range(min(BATCH_BYTES // size, 2000))), size)
 
     def put(self, keys, size):
         try:
@@ -80,7 +80,9 @@ class FullDisk(unittest.TestCase):
         """Every file retains half of its rows, so only a compaction can free space."""
         keys = list(self.model.rows)
         for start in range(0, len(keys), 2 * DELETIONS_MAX):
-            self.model.delete(self.node, keys[start : start + 2 * DELETIONS_MAX : 2])
+            # Updating the large model for each request would let the compaction outrun the deletions.
+            Model().delete(self.node, keys[start : start + 2 * DELETIONS_MAX : 2])
+        self.model.rows = {key: self.model.rows[key] for key in keys[1::2]}
 
     def check(self, size):
         self.fill(size)
@@ -218,9 +220,12 @@ class FullDisk(unittest.TestCase):
         self.await_writes()
 
     def test_deletions_retain_second_copy(self):
-        self.start(4, BINARY, mib=200)
-        self.prefix = LONG_PREFIX
-        self.check(64)
+        self.start(4, BINARY, mib=240)
+        self.suffix = LONG_SUFFIX
+        self.fill(4)
+        self.delete_half()
+        self.await_writes()
+        self.model.check(self.node)
         self.assertNotIn("no space for a copy", self.node.log.read_text())
 
     def test_level_waits_for_disk_space(self):
