@@ -33,7 +33,7 @@ impl TopicDefaults {
     fn selected_by<'s>(&'s self, step: &'s TopicStep) -> impl Iterator<Item = (&'s String, &'s String)> {
         self.configs.iter().filter(move |(name, _)| match step {
             TopicStep::Create { configs, .. } => configs.get(*name).is_none_or(Option::is_none),
-            TopicStep::Alter { configs, .. } => configs.get(*name) == Some(&None),
+            TopicStep::Alter { configs, .. } => configs.get(*name) == Some(&None) && *name != Config::POLICY.name,
             TopicStep::Trim { .. } | TopicStep::Delete => false,
         })
     }
@@ -91,34 +91,45 @@ impl Catalog {
             return Err(refused("topic_config_invalid", reason));
         }
         let (mut after, configs) = (self.clone(), self.topic_defaults.configs.clone());
-        after.topic_defaults.configs = altered(
-            self,
-            Topic {
-                configs,
-                ..Topic::default()
-            },
-            None,
-            changes,
-            false,
-        )?
-        .configs;
-        for (name, topic) in self.topics.iter().filter(|(name, _)| !self.is_topic_frozen(name)) {
+        after.topic_defaults.configs = self
+            .inheriting(
+                Topic {
+                    configs,
+                    ..Topic::default()
+                },
+                changes,
+            )?
+            .configs;
+        for (name, topic) in &self.topics {
             let mut inherited = changes.clone();
             // The cleanup policy determines how existing records are stored.
             inherited.remove(Config::POLICY.name);
             inherited.retain(|option, _| {
                 !topic.configs.contains_key(option) || self.topic_defaults.is_inherited(name, option)
             });
-            let topic = altered(self, topic.clone(), None, &inherited, false).map_err(|refusal| match refusal {
-                Decision::Refused { code, reason } => refused(code, format!("topic {name}: {reason}")),
-                other => other,
-            })?;
+            let topic = self
+                .inheriting(topic.clone(), &inherited)
+                .map_err(|refusal| match refusal {
+                    Decision::Refused { code, reason } => refused(code, format!("topic {name}: {reason}")),
+                    other => other,
+                })?;
             after.topics.insert(name.clone(), topic);
             for (option, value) in inherited {
                 after.topic_defaults.set_inherited(name, &option, value.is_some());
             }
         }
         Ok(after)
+    }
+
+    fn inheriting(&self, topic: Topic, changes: &ConfigChanges) -> Result<Topic, Decision> {
+        if !changes.is_empty() && self.is_topic_frozen(&topic.name) {
+            return Err(refused(
+                "change_running",
+                "a migration is copying it: change the default after the cutover",
+            ));
+        }
+        let topic = altered(self, topic, None, changes, false)?;
+        topic.check_lags(self, changes).map(|()| topic)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::cleaning::Expiry;
 use super::model::topic::{ChangeTopic, REPLIES, Topic, TopicStep};
 use super::source::{COMMANDS, Source};
-use super::{ApplyContext, Config, config};
+use super::{ApplyContext, Config, ConfigChanges, config};
 use crate::{
     AUDIT_STREAM, Catalog, Decision, Feature, Index, Machine, Offset, Stop, TrimStreams, World, limits, refused,
 };
@@ -64,16 +64,11 @@ impl ChangeTopic {
             let reason = format!("the topic name {name} is reserved for {owner}: choose another name");
             return Err(refused("topic_invalid", reason));
         }
-        let lags = [Config::COMPACTION_LAG_MS, Config::COMPACTION_LAG_MS_MAX];
         if let TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. } = &self.step
-            && lags.iter().any(|lag| configs.contains_key(lag.name))
             && let Ok(topic) = self.outcome(catalog, Index(0))
             && topic.is_compacted()
-            && topic.configs.contains_key(lags[0].name)
-            && topic.compaction_lag_ms(catalog) < topic.number(lags[0])
         {
-            let reason = "min.compaction.lag.ms exceeds max.compaction.lag.ms, so records would be deleted too early";
-            return Err(refused("topic_config_invalid", reason));
+            topic.check_lags(catalog, configs)?;
         }
         Ok(())
     }
@@ -160,6 +155,19 @@ impl ChangeTopic {
 }
 
 impl Topic {
+    /// Refuses `changes` after which records would be compacted before the configured minimum lag.
+    pub(super) fn check_lags(&self, catalog: &Catalog, changes: &ConfigChanges) -> Result<(), Decision> {
+        let (min, max) = (Config::COMPACTION_LAG_MS, Config::COMPACTION_LAG_MS_MAX);
+        if (changes.contains_key(min.name) || changes.contains_key(max.name))
+            && self.configs.contains_key(min.name)
+            && self.compaction_lag_ms(catalog) < self.number(min)
+        {
+            let reason = "min.compaction.lag.ms exceeds max.compaction.lag.ms, so records would be deleted too early";
+            return Err(refused("topic_config_invalid", reason));
+        }
+        Ok(())
+    }
+
     /// Returns whether Kafka uses the name for one of its internal topics.
     #[must_use]
     pub fn is_internal_name(name: &str) -> bool {

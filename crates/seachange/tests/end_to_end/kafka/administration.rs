@@ -164,3 +164,20 @@ async fn groups_are_reset_and_deleted() {
         assert_eq!(leader.call(&request).await.topics[0].1[0].offset, offset, "{arguments}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn defaults_cannot_shorten_compacted_topic() {
+    let (cluster, line, mut leader) = start(1).await;
+    line.ok(&[
+        "topic",
+        "create",
+        "c",
+        "--config=cleanup.policy=compact",
+        "--config=min.compaction.lag.ms=9000",
+    ]);
+    backfill(&cluster, "c").await;
+    let shorter = ("log.cleaner.max.compaction.lag.ms", Some("8000"));
+    assert_eq!(leader.replace_configs(4, "", &[&[shorter]]).await, Code::INVALID_CONFIG);
+    line.ok(&["topic", "defaults", "--config=cleanup.policy=compact,delete"]);
+    assert_eq!(leader.replace_configs(2, "c", &[&[]]).await, Code::INVALID_CONFIG);
+}
