@@ -84,6 +84,17 @@ class Acls(unittest.TestCase):
                 self.allow(*entry)
                 request()
 
+    def test_group_commands_follow_acls(self):
+        self.cluster.run("topic", "create", "db.orders.changes")
+        self.allow("topic", "db.orders.changes", "read")
+        self.allow("group", "g", "read")
+        self.cluster.token_file.write_text(self.app["sasl.password"])
+        self.cluster.run("group", "reset", "g", "--topic=db.orders.changes", "--to=latest")
+        self.assertNotEqual(self.cluster.attempt("group", "delete", "g").returncode, 0)
+        only(self.admin.delete_acls([acl("group", "g", "read", AclBindingFilter)]))
+        self.allow("group", "g", "delete")
+        self.cluster.run("group", "delete", "g")
+
     def start_producer(self, transactional_id):
         Producer(self.app | {"transactional.id": transactional_id}).init_transactions(60)
 

@@ -320,14 +320,15 @@ impl Connection {
             AclResource::Cluster => Code::CLUSTER_AUTHORIZATION_FAILED,
             AclResource::TransactionalId => Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         };
-        self.require(&Action::to_describe(resource, name), code)
+        self.require(&description(&self.broker.cluster.catalog(), resource, name), code)
     }
 
     /// Returns whether a list includes a resource. An omission is not recorded as a denial.
     pub fn may_describe(&self, resource: AclResource, name: &str) -> bool {
-        self.broker
-            .authenticator
-            .is_still_allowed(&self.client, &Action::to_describe(resource, name))
+        self.broker.authenticator.is_still_allowed(
+            &self.client,
+            &description(&self.broker.cluster.catalog(), resource, name),
+        )
     }
 
     pub fn caller(&self) -> Option<&Caller> {
@@ -340,6 +341,14 @@ impl Connection {
             caller: self.client.principal.caller.clone(),
             operation,
         }
+    }
+}
+
+/// Returns the permission to view a resource. The versions of a stream have the stream's permissions.
+fn description<'a>(catalog: &'a Catalog, resource: AclResource, name: &'a str) -> Action<'a> {
+    match (resource, catalog.source(name)) {
+        (AclResource::Topic, Some(Source::Stream { stream, .. })) => Action::to_describe(resource, stream),
+        _ => Action::to_describe(resource, name),
     }
 }
 

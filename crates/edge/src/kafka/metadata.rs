@@ -171,7 +171,11 @@ impl Connection {
         });
         let topics = topics.into_iter().map(|mut topic| {
             if topic.id != Uuid::default() && topic.name.as_deref().is_none_or(str::is_empty) {
-                topic.name = broker.topic_names.name(&catalog, topic.id).ok();
+                topic.name = broker
+                    .topic_names
+                    .name(&catalog, topic.id)
+                    .ok()
+                    .filter(|name| self.may_describe(AclResource::Topic, name));
             }
             let found = topic.name.as_deref().map_or(Err(Code::UNKNOWN_TOPIC_ID), find);
             let mut described = topic_metadata(topic, found, &brokers, leader_epoch);

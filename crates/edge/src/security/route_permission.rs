@@ -16,6 +16,8 @@ pub(crate) enum RoutePermission {
     Public,
     /// Requires the secret that is stored in the node's data directory.
     Ownership,
+    /// Any grant or ACL. The handler or the entry checks the exact permission.
+    Admitted,
     /// Requires the inner permission. If a principal has some rights but not this one, the rejected request is recorded
     /// in the audit stream as the given operation.
     Audited(&'static RoutePermission, Operation),
@@ -129,6 +131,7 @@ impl RequestTarget {
                 Action::within(Right::Send, value("{app}"), value("{command}"))
             }
             RoutePermission::Command | RoutePermission::WriteDocuments => Action::with(Right::Send, DOCUMENTS),
+            RoutePermission::Admitted => Action::to_connect(),
             RoutePermission::Events => Action::to_follow(value("{stream}")),
             RoutePermission::To(right) => Action::to(right),
             RoutePermission::With(right, of) => Action::with(right, value(of)),

@@ -1,8 +1,8 @@
 //! The permissions for groups and producers. The receiving node and apply both check them.
 
 use super::{Committed, GroupStep, Source};
-use crate::AclOperation::{Delete, IdempotentWrite, Read, Write};
-use crate::{Acl, AclResource, Action, Caller, Catalog, Right};
+use crate::AclOperation::{Delete, IdempotentWrite, Write};
+use crate::{Acl, AclResource, Action, Caller, Catalog, RequiredAcl, Right};
 
 /// Returns the permission that group membership requires: to consume any stream under the group's name.
 #[must_use]
@@ -42,11 +42,12 @@ impl GroupStep {
 impl Committed {
     /// Returns the permission that the update needs on its topic, which is `source`.
     #[must_use]
-    pub fn required_permission<'a>(&'a self, source: Source<'a>, group: &'a str) -> Action<'a> {
+    pub fn required_permission<'a>(&self, source: Source<'a>, group: &'a str) -> Action<'a> {
         match source.commit_permission(group) {
-            action if action.right == Right::Consume && self.offset.is_none() => {
-                action.or_acl(AclResource::Topic, &self.topic, &[Read])
-            }
+            action if action.right == Right::Consume && self.offset.is_none() => Action {
+                acl: RequiredAcl::OnGroup,
+                ..action
+            },
             action => action,
         }
     }

@@ -45,7 +45,8 @@ impl Body {
             Body::SwitchFeed(requested) => Action::with(Right::Change, &requested.application),
             Body::CommitConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
             Body::PinConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
-            Body::RemoveConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
+            Body::RemoveConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer)
+                .or_acl(AclResource::Group, &requested.consumer, &[AclOperation::Delete]),
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{change, grant};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::tables::model::json::quoted;
-use crate::{Acl, Action, ClusterId, Digest, Grant, NodeId, RequiredAcl, Right, TimeMs, limits, record};
+use crate::{
+    Acl, AclOperation, AclResource, Action, ClusterId, Digest, Grant, NodeId, RequiredAcl, Right, TimeMs, limits,
+    record,
+};
 
 /// The principal name of a client that presents no credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -313,6 +316,12 @@ impl Access {
     }
 
     fn evaluate_acls(&self, caller: &Caller, action: &Action<'_>) -> Option<Verdict<'_>> {
+        // A plain topic can have a name like that of a table's feed.
+        let may_read = |of| {
+            [Action::with(Right::Follow, of), Action::to_follow(of)]
+                .iter()
+                .any(|it| self.evaluate(Some(caller), it).is_allowed())
+        };
         match (action.acl, action.right, action.of) {
             (RequiredAcl::Any, ..) => self.find_acl(caller, |_| true),
             (RequiredAcl::On(resource, name, operations), ..) => {
@@ -320,7 +329,10 @@ impl Access {
                 operations.iter().map(find).reduce(Option::and)?
             }
             // An ACL on a group covers only the topics that the caller may read.
-            (_, Right::Consume, Some(of)) if !self.evaluate(Some(caller), &Action::to_follow(of)).is_allowed() => None,
+            (_, Right::Consume, Some(of)) if !may_read(of) => None,
+            (RequiredAcl::OnGroup, ..) => self.find_acl(caller, |acl| {
+                acl.allows(AclResource::Group, action.what, AclOperation::Describe)
+            }),
             (RequiredAcl::OfRight, ..) => self.find_acl(caller, |acl| acl.covers_right(action)),
         }
     }
@@ -340,7 +352,7 @@ impl Access {
         let anonymous = Caller::named(ANONYMOUS);
         let (caller, describe) = (
             caller.unwrap_or(&anonymous),
-            Action::to_describe(crate::AclResource::Topic, topic),
+            Action::to_describe(AclResource::Topic, topic),
         );
         self.find_grant(caller, |grant| grant.right == Right::See).is_allowed()
             || self.evaluate_acls(caller, &describe).is_some()

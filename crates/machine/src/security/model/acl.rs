@@ -62,6 +62,8 @@ pub enum RequiredAcl<'a> {
     /// Those that correspond to the action's right and names.
     OfRight,
     Any,
+    /// Like [`RequiredAcl::OfRight`] for `consume`, with any operation on the group.
+    OnGroup,
     /// One for each of the operations on the named resource.
     On(AclResource, &'a str, &'static [AclOperation]),
 }

@@ -52,6 +52,29 @@ impl Connection {
     }
 }
 
+/// Creates an ACL that no grant can express.
+pub async fn add_acl(cluster: &LocalCluster, token: &str) {
+    let mut leader = Connection::to_leader(cluster).await;
+    leader
+        .call(&SaslHandshake {
+            mechanism: "PLAIN".into(),
+        })
+        .await;
+    leader
+        .call(&SaslAuthenticate {
+            bytes: format!("\0admin\0{token}").into(),
+        })
+        .await;
+    let acl = machine::Acl {
+        resource: machine::AclResource::TransactionalId,
+        name: "x".into(),
+        is_prefix: true,
+        operation: machine::AclOperation::Write,
+    };
+    let acls = vec![Acl::of(&"ada".into(), &acl)];
+    assert_eq!(leader.call(&CreateAcls { acls }).await.outcomes[0].code, Code::NONE);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn harmful_requests_are_refused() {
     let (cluster, line, mut leader) = start(1).await;

@@ -22,6 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::binary::{CommandLine, program, start_cluster};
 
+pub use self::administration::add_acl;
 pub use self::transactions::use_level_3;
 
 pub const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];

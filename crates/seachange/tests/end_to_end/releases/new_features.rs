@@ -111,6 +111,8 @@ const STEPS: &[Step] = &[
             Feature::BackupRight,
             Feature::BackupAudit,
             Feature::ScramSha512,
+            Feature::Acls,
+            Feature::TopicDefaults,
         ],
         run: |cluster| Box::pin(grant_collection(cluster)),
     },
@@ -413,6 +415,8 @@ async fn grant_collection(cluster: &mut LocalCluster) {
             &token,
         ],
     );
+    crate::kafka::add_acl(cluster, std::fs::read_to_string(&token).unwrap().trim()).await;
+    ok(program(), cluster, &["topic", "defaults", "--config=retention.ms=-1"]);
 }
 
 async fn restrict_and_revoke(cluster: &mut LocalCluster) {
