@@ -4,7 +4,6 @@ import unittest
 
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, ConfigResource, NewPartitions, NewTopic
-
 from harness import Cluster
 from test_features import only
 

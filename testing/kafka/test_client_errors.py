@@ -3,7 +3,6 @@
 import unittest
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-
 from harness import Cluster, until
 
 

@@ -211,10 +211,12 @@ class FullDisk(unittest.TestCase):
         self.model.check(self.node)
 
     def test_lack_of_inodes_rejects_writes(self):
+        self.assertTrue(self.insert(4096))
+        self.node.until("the cleanup", lambda: [path.name for path in self.disk.glob("state/*")] == ["tree"])
         (self.disk / "files").mkdir()
         for number in range(os.statvfs(self.disk).f_favail - 20):
             (self.disk / f"files/{number}").touch()
-        self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") < 32 << 20)
+        self.node.until("the shortage", lambda: "the disk is almost full" in self.node.log.read_text())
         self.assertFalse(self.insert(4096))
         shutil.rmtree(self.disk / "files")
         self.await_writes()

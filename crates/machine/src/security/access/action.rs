@@ -4,6 +4,10 @@ use crate::migration::model::lineage::LineageStep;
 use crate::{Acl, AclOperation, AclResource, Action, Body, Catalog, ChangeId, HandoverStep, Right, Subject};
 
 impl<'a> Action<'a> {
+    fn to_remove_consumer(stream: &'a str, name: &'a str) -> Action<'a> {
+        Action::within(Right::Consume, stream, name).or_acl(AclResource::Group, name, &[AclOperation::Delete])
+    }
+
     fn to_set_topic_defaults() -> Action<'a> {
         Action::to(Right::Operate).or_acl(AclResource::Cluster, Acl::CLUSTER, &[AclOperation::AlterConfigs])
     }
@@ -45,8 +49,7 @@ impl Body {
             Body::SwitchFeed(requested) => Action::with(Right::Change, &requested.application),
             Body::CommitConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
             Body::PinConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
-            Body::RemoveConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer)
-                .or_acl(AclResource::Group, &requested.consumer, &[AclOperation::Delete]),
+            Body::RemoveConsumer(requested) => Action::to_remove_consumer(&requested.stream, &requested.consumer),
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
