@@ -52,7 +52,8 @@ class FullDisk(unittest.TestCase):
     def insert(self, size):
         """Writes a batch of new documents. Returns false if the disk is full."""
         self.batches += 1
-        return self.put((f"{self.batches:05}-{row}{self.suffix}" for row in range(min(BATCH_BYTES // size, 2000))), size)
+        rows = range(min(BATCH_BYTES // size, 2000))
+        return self.put((f"{self.batches:05}-{row}{self.suffix}" for row in rows), size)
 
     def put(self, keys, size):
         try:
@@ -212,9 +213,10 @@ class FullDisk(unittest.TestCase):
 
     def test_lack_of_inodes_rejects_writes(self):
         self.assertTrue(self.insert(4096))
-        self.node.until("the cleanup", lambda: [path.name for path in self.disk.glob("state/*")] == ["tree"])
+        # The node frees inodes when it deletes the files from before its conversion.
+        self.node.until("the cleanup", lambda: not (self.disk / "state/keyspaces").exists())
         (self.disk / "files").mkdir()
-        for number in range(os.statvfs(self.disk).f_favail - 20):
+        for number in range(os.statvfs(self.disk).f_favail - 16):
             (self.disk / f"files/{number}").touch()
         self.node.until("the shortage", lambda: "the disk is almost full" in self.node.log.read_text())
         self.assertFalse(self.insert(4096))

@@ -77,7 +77,7 @@ impl Catalog {
     /// Returns the catalog after a change of the defaults.
     ///
     /// # Errors
-    /// Returns the refusal if a value is invalid, by itself or for a topic that would inherit it.
+    /// Returns the refusal if a value is invalid, in general or for a topic that would inherit it.
     pub fn with_topic_defaults(&self, changes: &ConfigChanges) -> Result<Catalog, Decision> {
         if !self.serves() {
             return Err(refused(

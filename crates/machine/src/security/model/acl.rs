@@ -59,7 +59,7 @@ record!(Acl {
 /// The ACLs that permit an action, where they are more specific than its right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequiredAcl<'a> {
-    /// Those that correspond to the action's right and names.
+    /// The ACLs that correspond to the action's right and names.
     OfRight,
     Any,
     /// Like [`RequiredAcl::OfRight`] for `consume`, with any operation on the group.
