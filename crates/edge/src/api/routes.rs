@@ -36,8 +36,8 @@ use crate::migration::{handover, journals, migrations, progress, takeovers, with
 use crate::security::audit::Operation;
 use crate::security::route_permission::RoutePermission;
 use crate::security::route_permission::RoutePermission::{
-    Admitted, Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within,
-    WriteDocuments,
+    Audited, Command, DeleteGroup, DropCollection, Events, Ownership, Public, SetCollection, SetTopicDefaults, Step,
+    To, With, Within, WriteDocuments,
 };
 use crate::security::{access, admission, allowed, revoked_certificates, roles, tls, tokens};
 use crate::service::handler::HandlerState;
@@ -181,7 +181,7 @@ routes! {
     Local    Ordinary Control  GET    "/v1/errors" => errors::list, Public;
     Local    Ordinary Control  GET    "/v1/errors/{code}" => errors::show, Public;
     Serving  Operator Control  GET    "/v1/groups" => group_routes::list, To(See);
-    Serving  Operator Control  DELETE "/v1/groups/{group}" => group_changes::delete, Admitted;
+    Serving  Operator Control  DELETE "/v1/groups/{group}" => group_changes::delete, DeleteGroup;
     Serving  Operator Control  POST   "/v1/groups/{group}/reset" => group_changes::reset, To(Consume);
     Local    Operator Control  GET    "/v1/handover" => handover::show, To(See);
     Local    Operator Control  POST   "/v1/handover" => handover::step, To(Operate);
@@ -262,7 +262,7 @@ routes! {
     Serving  Operator Control  POST   "/v1/tokens" => tokens::create, To(Administer);
     Both     Operator Control  DELETE "/v1/tokens/{token}" => tokens::revoke, To(Administer);
     Serving  Operator Control  GET    "/v1/topic-defaults" => topic_routes::defaults, To(See);
-    Serving  Operator Control  PATCH  "/v1/topic-defaults" => topic_routes::alter_defaults, Admitted;
+    Serving  Operator Control  PATCH  "/v1/topic-defaults" => topic_routes::alter_defaults, SetTopicDefaults;
     Local    Bulk     Control  POST   "/v1/topic-migrations" => topic_migrations::plan, To(Operate);
     Serving  Operator Control  GET    "/v1/topics" => topic_routes::list, To(See);
     Serving  Operator Control  POST   "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");

@@ -16,8 +16,10 @@ pub(crate) enum RoutePermission {
     Public,
     /// Requires the secret that is stored in the node's data directory.
     Ownership,
-    /// Any grant or ACL. The handler or the entry checks the exact permission.
-    Admitted,
+    /// A grant or an ACL that permits deleting the group in the path.
+    DeleteGroup,
+    /// A grant or an ACL that permits changing the topic defaults.
+    SetTopicDefaults,
     /// Requires the inner permission. If a principal has some rights but not this one, the rejected request is recorded
     /// in the audit stream as the given operation.
     Audited(&'static RoutePermission, Operation),
@@ -131,7 +133,8 @@ impl RequestTarget {
                 Action::within(Right::Send, value("{app}"), value("{command}"))
             }
             RoutePermission::Command | RoutePermission::WriteDocuments => Action::with(Right::Send, DOCUMENTS),
-            RoutePermission::Admitted => Action::to_connect(),
+            RoutePermission::DeleteGroup => machine::kafka::group_deletion_permission(value("{group}")),
+            RoutePermission::SetTopicDefaults => Action::to_set_topic_defaults(),
             RoutePermission::Events => Action::to_follow(value("{stream}")),
             RoutePermission::To(right) => Action::to(right),
             RoutePermission::With(right, of) => Action::with(right, value(of)),

@@ -8,7 +8,9 @@ impl<'a> Action<'a> {
         Action::within(Right::Consume, stream, name).or_acl(AclResource::Group, name, &[AclOperation::Delete])
     }
 
-    fn to_set_topic_defaults() -> Action<'a> {
+    /// Returns the action of changing the defaults of topic options.
+    #[must_use]
+    pub fn to_set_topic_defaults() -> Action<'a> {
         Action::to(Right::Operate).or_acl(AclResource::Cluster, Acl::CLUSTER, &[AclOperation::AlterConfigs])
     }
 
