@@ -194,6 +194,9 @@ impl Watchdog {
             .values()
             .flatten()
             .filter(|report| report.space < Space::Ample);
+        if full.clone().next().is_some() {
+            disk_space.record_peer_shortage(self.watch.now());
+        }
         let own = disk_space.is_low().then(|| self.watch.state.applied.get());
         disk_space.record_full_member(full.map(|report| report.applied.unwrap_or_default().0).chain(own).min());
         let shortage = quorum_space::of(&group.voter_sets(), &spaces).filter(|space| *space < Space::Ample);

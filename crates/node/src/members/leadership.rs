@@ -147,9 +147,12 @@ struct Tenure {
 
 impl Tenure {
     /// Returns whether a shortage justifies a transfer. Members with equal disks briefly lack space for compactions in turn, so a
-    /// recently elected leader first waits for its own.
+    /// recently elected leader first waits for its own, unless its disk is the only one that has been short.
     fn lacks_space(&self, disk_space: &DiskSpace, now: Instant) -> bool {
-        let waits = now - self.began < ELECTIONS_WINDOW && now - self.had_space_at < HANDOVER_RETRY;
+        let is_recent = |time: Instant| now - time < ELECTIONS_WINDOW;
+        let waits = is_recent(self.began)
+            && disk_space.peer_short_at().is_some_and(is_recent)
+            && now - self.had_space_at < HANDOVER_RETRY;
         disk_space.is_low() && !(waits && disk_space.has_reserve())
     }
 
@@ -223,4 +226,29 @@ pub async fn transfer_leadership_to(environment: &Environment, group: &Group, to
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_shared_shortage_delays_transfer() {
+        let (now, disk_space) = (Instant::default(), DiskSpace::new(1000));
+        let tenure = Tenure {
+            began: now,
+            handled: Index(0),
+            parked_since: None,
+            had_space_at: now,
+            next: now,
+            direct_commands: (now, 0),
+        };
+        disk_space.record_with_working_space(2000, 4000);
+        assert!(tenure.lacks_space(&disk_space, now));
+        disk_space.record_peer_shortage(now);
+        assert!(!tenure.lacks_space(&disk_space, now));
+        assert!(tenure.lacks_space(&disk_space, now + HANDOVER_RETRY));
+        disk_space.record(999);
+        assert!(tenure.lacks_space(&disk_space, now));
+    }
 }

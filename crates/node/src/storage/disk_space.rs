@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use environment::Instant;
 use machine::log::codec::Codec;
 use machine::{Body, Entry, Index, Request, RequestsBy, SubmitError};
 use parking_lot::Mutex;
@@ -70,6 +71,8 @@ struct Shared {
     /// The space that is held back for compactions, in addition to the reserve.
     headroom: AtomicU64,
     full_member_applied: AtomicU64,
+    /// The last time at which another member reported a lack of space.
+    peer_short_at: Mutex<Option<Instant>>,
     /// The budget in which the last snapshot did not fit.
     insufficient_budget: Mutex<Option<u64>>,
     /// The free space below which row deletions wait for a job that reclaims space.
@@ -95,6 +98,7 @@ impl DiskSpace {
             blocked_work: Mutex::default(),
             headroom: AtomicU64::new(0),
             full_member_applied: AtomicU64::new(u64::MAX),
+            peer_short_at: Mutex::default(),
             insufficient_budget: Mutex::default(),
             deletion_floor: AtomicU64::new(0),
             level_shortfall: AtomicU64::new(0),
@@ -285,6 +289,14 @@ impl DiskSpace {
         self.0
             .full_member_applied
             .store(applied.map_or(u64::MAX, |index| index.0), Ordering::Relaxed);
+    }
+
+    pub fn record_peer_shortage(&self, now: Instant) {
+        *self.0.peer_short_at.lock() = Some(now);
+    }
+
+    pub fn peer_short_at(&self) -> Option<Instant> {
+        *self.0.peer_short_at.lock()
     }
 
     pub fn full_member_applied(&self) -> Option<Index> {
