@@ -35,6 +35,16 @@ class Scrub(BackupCase):
             manifest.unlink()
         self.verify()
 
+    def test_corrupt_object_is_not_reused(self):
+        self.fill()
+        self.admin("backup", "scrub")
+        flip(self.objects("segments/*-t.0/*")[1])
+        self.next_snapshot()
+        self.node.kill()
+        for manifest in self.objects("snapshots/*.done")[:-1]:
+            manifest.unlink()
+        self.verify()
+
     def test_full_snapshot_shares_nothing(self):
         self.fill()
         earlier = self.objects("segments/*/*") + self.objects("snapshots/*")

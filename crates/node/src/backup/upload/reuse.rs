@@ -121,6 +121,33 @@ impl Uploader {
         None
     }
 
+    /// Rereads shared objects, given with their sizes, up to the scrub's daily limit. Later attempts exclude the damaged ones.
+    pub(super) async fn check_shared(
+        &self,
+        history: History,
+        shared: Vec<(SegmentName, u64)>,
+        checked: &mut BTreeSet<SegmentName>,
+    ) -> Result<(), Error> {
+        let (mut budget, mut result) = (self.options.scrub_bytes, Ok(()));
+        for (name, bytes) in shared {
+            let Some(left) = budget.checked_sub(bytes) else {
+                continue;
+            };
+            budget = left;
+            if checked.contains(&name) {
+                continue;
+            }
+            match conclusive(self.bucket.check(history, &Object::Segment(name.clone().into())).await)? {
+                Ok(_) => drop(checked.insert(name)),
+                Err(error) => {
+                    self.progress.report(&error);
+                    result = Err(error);
+                }
+            }
+        }
+        result
+    }
+
     /// Returns an intact object of an unfinished upload with the contents of `wanted`. Those in `checked` are not read again.
     pub(super) async fn resumed_object(
         &self,

@@ -32,7 +32,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct Attempts {
     /// The applied index at the first attempt, whose local snapshot the others can use.
     at_least: Index,
-    /// The objects of unfinished uploads that were read back.
+    /// The objects of other uploads that were read back.
     checked: BTreeSet<SegmentName>,
 }
 
@@ -97,8 +97,14 @@ impl Uploader {
             self.streams
                 .pin(parts.iter().filter_map(|part| part.path.clone()).collect()),
         );
+        let shared = parts
+            .iter()
+            .filter(|part| part.path.is_none())
+            .map(|part| (part.name.clone(), part.bytes))
+            .collect();
         self.upload_parts(history, &mut parts, &reusable, attempts, hold)
             .await?;
+        self.check_shared(history, shared, &mut attempts.checked).await?;
 
         // This object comes last, because no later attempt can use it.
         let last_segments = header.streams.values().filter_map(|it| it.segments.last());
