@@ -120,3 +120,16 @@ fn read(application: &str, key: Option<IdempotencyKey>, line: &[u8]) -> Result<R
         payload: Bytes::copy_from_slice(payload.as_bytes()),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_trailing_lines_may_be_blank() {
+        let parses = |body: String| batch("ledger", None, None, &body.into()).is_ok();
+        let line = r#"{"command":"open","payload":{}}"#;
+        assert!(parses(format!("{line}\r\n\r\n \n")));
+        assert!(!parses(format!("{line}\n\n{line}")));
+    }
+}
