@@ -451,6 +451,12 @@ async fn change(
         reason: flags.reason,
         ..plan(members.clone())?
     };
+    if request.voters.len() == 1 && voter_ids(&members, None).len() > 1 && !cluster.json {
+        output::progress(
+            "warning: the only voter stores a second copy of its rows, and rejects writes unless its disk can hold three \
+times their stored size. `seachange status` shows that size.",
+        );
+    }
     if flags.dry_run {
         let tolerance = admin.dry_run_members(&request).await?;
         return fault_tolerance::show(&tolerance, cluster.json);
