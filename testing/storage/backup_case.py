@@ -73,11 +73,11 @@ class BackupCase(unittest.TestCase):
     def await_eviction(self) -> None:
         self.node.until("the eviction", lambda: len(self.node.files("streams/*-t.0/*.segment")) == 1)
 
-    def next_snapshot(self) -> None:
-        """Lets a day pass, and waits for the periodic snapshot."""
+    def next_snapshot(self, hours: int = 25) -> None:
+        """Advances the clock, and waits for the periodic snapshot."""
         self.await_backup()
         before = self.objects("snapshots/*.done")
-        self.clock.advance(25 * 60)
+        self.clock.advance(hours * 60)
         self.produce(1)
         self.node.until("the snapshot", lambda: self.objects("snapshots/*.done")[-1:] != before[-1:])
         self.await_backup()

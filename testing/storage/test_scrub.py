@@ -36,10 +36,10 @@ class Scrub(BackupCase):
         self.verify()
 
     def test_corrupt_object_is_not_reused(self):
-        self.fill()
+        self.fill("--backup-snapshot-hours=1")
         self.admin("backup", "scrub")
         flip(self.objects("segments/*-t.0/*")[1])
-        self.next_snapshot()
+        self.next_snapshot(hours=2)
         self.node.kill()
         for manifest in self.objects("snapshots/*.done")[:-1]:
             manifest.unlink()
