@@ -6,7 +6,14 @@ type Change = Pick<Schemas["AnyChange"], "stage" | "switch_index" | "history">;
 type ChangeEvent = Schemas["ChangeEvent"];
 
 const ENDING_CODES: Partial<Record<Schemas["Stage"], string[]>> = {
-  finalized: ["finalized", "security_finalized", "takeover_finalized", "members_changed", "migration_stopped"],
+  finalized: [
+    "finalized",
+    "security_finalized",
+    "takeover_finalized",
+    "members_changed",
+    "migration_stopped",
+    "migration_finalized",
+  ],
   reverted: ["reverted", "taken_back", "security_reverted", "takeover_reverted"],
   aborted: ["aborted", "migration_stopped", "takeover_failed"],
 };

@@ -9,7 +9,7 @@ use environment::{BoxFuture, Clock, Environment, Listener, Network, Stream};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-use crate::files::{certificates, unusable};
+use crate::files::{certificates, chain, private_key, read, unusable};
 use crate::tls_reloader::{Time, roots, server_name};
 use crate::watched::Watched;
 use crate::{Error, ExternalUrl};
@@ -38,14 +38,39 @@ pub fn external_network(
             let parse = move |[bytes]: &[Vec<u8>; 1]| config(roots(&certificates(&path, bytes)?)?, &clock);
             Trust::File(Watched::open(&environment.clock, flag, paths, parse)?)
         }
-        None => Trust::System(config(system_roots(flag)?, &clock)?),
+        None => Trust::Fixed(config(system_roots(flag)?, &clock)?),
     };
     Ok(Arc::new(HttpsNetwork { inner, trust, flag }))
 }
 
+/// Returns a TLS network that reads its files once, and can present a client certificate, given as its chain and key.
+pub(crate) fn tls_network(
+    environment: &Environment,
+    authorities: Option<&Path>,
+    identity: Option<(&Path, &Path)>,
+    flag: &'static str,
+) -> Result<Arc<dyn Network>, Error> {
+    let trusted = match authorities {
+        Some(path) => roots(&certificates(path, &read(path)?)?)?,
+        None => system_roots(flag)?,
+    };
+    let builder = builder(trusted, &environment.clock)?;
+    let config = match identity {
+        Some((certificate, key)) => builder
+            .with_client_auth_cert(chain(certificate, &read(certificate)?)?, private_key(key, &read(key)?)?)
+            .map_err(unusable)?,
+        None => builder.with_no_client_auth(),
+    };
+    Ok(Arc::new(HttpsNetwork {
+        inner: environment.network.clone(),
+        trust: Trust::Fixed(Arc::new(config)),
+        flag,
+    }))
+}
+
 enum Trust {
     File(Watched<Arc<ClientConfig>, 1>),
-    System(Arc<ClientConfig>),
+    Fixed(Arc<ClientConfig>),
 }
 
 struct HttpsNetwork {
@@ -78,7 +103,7 @@ impl Network for HttpsNetwork {
         Box::pin(async move {
             let config = match &self.trust {
                 Trust::File(watched) => watched.get(),
-                Trust::System(config) => config.clone(),
+                Trust::Fixed(config) => config.clone(),
             };
             let (name, stream) = (server_name(address)?, self.inner.connect(address).await?);
             match TlsConnector::from(config).connect(name, stream).await {
@@ -104,8 +129,15 @@ fn system_roots(flag: &str) -> Result<Arc<RootCertStore>, Error> {
 }
 
 fn config(roots: Arc<RootCertStore>, clock: &Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Error> {
+    Ok(Arc::new(builder(roots, clock)?.with_no_client_auth()))
+}
+
+fn builder(
+    roots: Arc<RootCertStore>,
+    clock: &Arc<dyn Clock>,
+) -> Result<rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_details(provider, Arc::new(Time(clock.clone())));
     let builder = builder.with_safe_default_protocol_versions().map_err(unusable)?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+    Ok(builder.with_root_certificates(roots))
 }

@@ -17,6 +17,8 @@ mod files;
 mod header_file;
 mod jwt;
 mod jwt_keys;
+#[doc(hidden)]
+pub mod kafka_source;
 mod make;
 mod network;
 mod peer_names;

@@ -1,4 +1,4 @@
-//! The server side of SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677), with a token as the password.
+//! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677). On the server side, the password is a token.
 
 use std::num::NonZeroU32;
 
@@ -26,6 +26,13 @@ impl Mechanism {
             Mechanism::Sha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
             Mechanism::Sha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
         }
+    }
+
+    fn derive(self, iterations: NonZeroU32, salt: &[u8], password: &str) -> Vec<u8> {
+        let (hmac, derivation) = self.algorithms();
+        let mut salted = vec![0; hmac.digest_algorithm().output_len()];
+        pbkdf2::derive(derivation, iterations, salt, password.as_bytes(), &mut salted);
+        salted
     }
 
     fn hash(self, bytes: &[u8]) -> Vec<u8> {
@@ -58,9 +65,7 @@ impl Keys {
     }
 
     fn salted(mechanism: Mechanism, salt: &[u8], password: &str) -> Keys {
-        let (hmac, derivation) = mechanism.algorithms();
-        let mut salted = vec![0; hmac.digest_algorithm().output_len()];
-        pbkdf2::derive(derivation, ITERATIONS, salt, password.as_bytes(), &mut salted);
+        let salted = mechanism.derive(ITERATIONS, salt, password);
         Keys {
             mechanism,
             stored: mechanism.hash(&mechanism.sign(&salted, "Client Key")),
@@ -127,6 +132,59 @@ impl Exchange {
         // Older releases of librdkafka prepend their own nonce a second time.
         let is_proven = nonce.ends_with(&self.nonce) && has_key;
         is_proven.then(|| format!("v={}", STANDARD.encode(mechanism.sign(&keys.server, &signed))))
+    }
+}
+
+/// The client's side of an exchange. Like Kafka, it does not normalize the name or the password.
+#[doc(hidden)]
+pub struct Login {
+    bare: String,
+    nonce: String,
+}
+
+impl Login {
+    /// The highest iteration count that a server may demand.
+    const ITERATIONS_MAX: u32 = 1 << 16;
+
+    /// Returns the exchange, and the client's first message.
+    #[must_use]
+    pub fn begin(user: &str, nonce: String) -> (Login, String) {
+        let bare = format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C"));
+        let first = format!("n,,{bare}");
+        (Login { bare, nonce }, first)
+    }
+
+    /// Returns the client's final message and the one that the server must send, or `None` if the challenge is invalid.
+    #[must_use]
+    pub fn respond(&self, mechanism: Mechanism, password: &str, challenge: &str) -> Option<(String, String)> {
+        let mut fields = challenge.split(',');
+        let nonce = fields
+            .next()?
+            .strip_prefix("r=")
+            .filter(|nonce| nonce.starts_with(&self.nonce))?;
+        let salt = STANDARD.decode(fields.next()?.strip_prefix("s=")?).ok()?;
+        let iterations: NonZeroU32 = fields.next()?.strip_prefix("i=")?.parse().ok()?;
+        if iterations < ITERATIONS || iterations.get() > Login::ITERATIONS_MAX {
+            return None;
+        }
+        let (salted, without_proof) = (
+            mechanism.derive(iterations, &salt, password),
+            format!("c=biws,r={nonce}"),
+        );
+        let (key, signed) = (
+            mechanism.sign(&salted, "Client Key"),
+            format!("{},{challenge},{without_proof}", self.bare),
+        );
+        let proof: Vec<u8> = key
+            .iter()
+            .zip(mechanism.sign(&mechanism.hash(&key), &signed))
+            .map(|(byte, mask)| byte ^ mask)
+            .collect();
+        let signature = mechanism.sign(&mechanism.sign(&salted, "Server Key"), &signed);
+        Some((
+            format!("{without_proof},p={}", STANDARD.encode(proof)),
+            format!("v={}", STANDARD.encode(signature)),
+        ))
     }
 }
 

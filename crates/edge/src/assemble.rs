@@ -40,6 +40,8 @@ pub struct EdgeOptions {
     pub transform_package: &'static [(&'static str, &'static [u8])],
     /// Read access to records and consumer groups. Without it, the HTTP API serves no pages of records.
     pub topics: Option<Arc<dyn Topics>>,
+    /// The access to other Kafka clusters. Without it, there are no migrations from Kafka.
+    pub kafka_sources: Option<credentials::kafka_source::KafkaSources>,
     /// The binary's version, which is reported in the client protocol's handshake.
     pub binary: String,
     /// The fuel meter for a new version whose plan does not specify one.
@@ -63,6 +65,7 @@ impl Default for EdgeOptions {
             documents: None,
             transform_package: &[],
             topics: None,
+            kafka_sources: None,
             binary: String::new(),
             meter: MeterNumber(1),
             observe: ObserveOptions::default(),
@@ -167,6 +170,7 @@ impl Edge {
             documents: options.documents,
             transform_package: options.transform_package,
             topics: options.topics,
+            kafka_sources: options.kafka_sources,
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),
             layout_readers: frames.layout_readers.clone(),

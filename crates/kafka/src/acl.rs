@@ -64,6 +64,77 @@ impl Acl {
         acl.validate().map(|()| (to, acl))
     }
 
+    /// Returns whether this ACL denies a part of what `allowed` permits.
+    #[must_use]
+    pub fn narrows(&self, allowed: &Acl) -> bool {
+        let principals = [self, allowed].map(|it| it.entry.principal.as_deref().unwrap_or_default());
+        // The members of a group are unknown.
+        let may_be_anyone = |principal: &str| principal == "User:*" || !principal.starts_with("User:");
+        let covers = |one: &Acl, other: &Acl| one.covers(other.resource.name.as_deref().unwrap_or_default());
+        let is_implied = |denied| {
+            allowed
+                .to_stored()
+                .is_ok_and(|(_, acl)| acl.allows(acl.resource, None, denied))
+        };
+        let denied = AclOperation::of(self.entry.operation).unwrap_or(AclOperation::All);
+        let overlaps = self.resource.kind == allowed.resource.kind
+            && (covers(self, allowed) || covers(allowed, self))
+            && (denied == AclOperation::All || is_implied(denied));
+        // Here, Describe on the cluster extends to every resource.
+        let hides = allowed.resource.kind == machine::AclResource::Cluster as i8
+            && is_implied(AclOperation::Describe)
+            && matches!(
+                denied,
+                AclOperation::All | AclOperation::Describe | AclOperation::DescribeConfigs
+            );
+        self.entry.permission != ALLOW
+            && (principals[0] == principals[1] || principals.into_iter().any(may_be_anyone))
+            && (overlaps || hides)
+    }
+
+    /// Returns whether the ACL's pattern matches the name of a resource.
+    #[must_use]
+    pub fn covers(&self, name: &str) -> bool {
+        let pattern = self.resource.name.as_deref().unwrap_or_default();
+        if self.resource.pattern == PREFIXED {
+            name.starts_with(pattern)
+        } else {
+            pattern == name || pattern == "*"
+        }
+    }
+
+    /// Returns the filter that selects every ACL.
+    #[must_use]
+    pub fn any() -> Acl {
+        Acl {
+            resource: AclResource {
+                kind: ANY,
+                name: None,
+                pattern: ANY,
+            },
+            entry: AclEntry {
+                principal: None,
+                host: None,
+                operation: ANY,
+                permission: ANY,
+            },
+        }
+    }
+
+    /// Returns a name that identifies the ACL in messages, such as `Allow/User:ada/Read/Topic/orders`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let Acl { resource, entry } = self;
+        let permission = if entry.permission == ALLOW { "Allow" } else { "Deny" };
+        let operation = AclOperation::of(entry.operation).map_or(entry.operation.to_string(), |it| format!("{it:?}"));
+        let kind = machine::AclResource::of(resource.kind).map_or(resource.kind.to_string(), |it| format!("{it:?}"));
+        let [principal, name, host] =
+            [&entry.principal, &resource.name, &entry.host].map(|it| it.as_deref().unwrap_or_default());
+        let host = if host == "*" { String::new() } else { format!("@{host}") };
+        let rest = if resource.pattern == PREFIXED { "..." } else { "" };
+        format!("{permission}/{principal}{host}/{operation}/{kind}/{name}{rest}")
+    }
+
     /// Returns whether this filter selects an ACL.
     #[must_use]
     pub fn selects(&self, Acl { resource, entry }: &Acl) -> bool {
@@ -81,5 +152,47 @@ impl Acl {
             && text(&self.entry.host, &entry.host)
             && number(self.entry.operation, entry.operation)
             && number(self.entry.permission, entry.permission)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::AclOperation::{All, Describe, Read, Write};
+
+    use super::*;
+
+    fn allow(principal: &str, name: &str, operation: AclOperation) -> Acl {
+        let acl = machine::Acl {
+            resource: machine::AclResource::Topic,
+            name: name.to_owned(),
+            is_prefix: name.ends_with('-'),
+            operation,
+        };
+        Acl::of(
+            &Holder::Principal {
+                name: principal.to_owned(),
+            },
+            &acl,
+        )
+    }
+
+    #[test]
+    fn overlapping_deny_narrows_allow() {
+        for (mut denied, narrows) in [
+            (allow("ada", "pay-eu-1", Read), true),
+            (allow("*", "pay-", All), true),
+            (allow("ada", "*", Describe), true),
+            (allow("ada", "*", Write), false),
+            (allow("bob", "*", All), false),
+            (allow("ada", "pay", Read), false),
+        ] {
+            denied.entry.permission = 2;
+            assert_eq!(
+                denied.narrows(&allow("ada", "pay-eu-", Read)),
+                narrows,
+                "{}",
+                denied.label()
+            );
+        }
     }
 }

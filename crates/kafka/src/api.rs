@@ -225,7 +225,7 @@ pub fn response<C: Call>(frame: Bytes) -> Result<(i32, C::Response), Error> {
 /// # Errors
 /// See [`Error`].
 pub fn response_in<C: Call>(version: i16, frame: Bytes) -> Result<(i32, C::Response), Error> {
-    let mut reader = Reader::new(frame);
+    let mut reader = Reader::of_response(frame);
     let correlation = Wire::read(&mut reader, Version::FIXED)?;
     if C::API.has_tagged_response_header(version) {
         reader.tagged_fields(|_, _| Ok(()))?;

@@ -142,6 +142,16 @@ impl Batch {
         is_counted.then_some(latest).ok_or_else(damaged)
     }
 
+    pub(crate) fn lacks_timestamp(&self) -> bool {
+        let mut is_missing = false;
+        self.each(|record| {
+            is_missing |= self.time(&record).is_none();
+            Some(())
+        })
+        .is_ok()
+            && is_missing
+    }
+
     /// Returns the offset and timestamp of each record.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ pub mod batch;
 pub mod compression;
 #[cfg(all(test, feature = "cross-check"))]
 mod cross_check;
+pub mod fetched;
 pub mod limits;
 pub mod messages;
 mod wire;

@@ -105,8 +105,8 @@ function stepsOf(change: Change): Step[] {
   }
 }
 
-function finalActivity({ kind }: Change): string {
-  if (kind === "migration") {
+function finalActivity({ kind, stage }: Change): string {
+  if (kind === "migration" && stage !== "switched") {
     return "Replicating new writes";
   }
   return kind === "members" ? "Reconfiguring" : "Awaiting your decision";

@@ -56,6 +56,8 @@ function MigrationView({ local, record }: { local: Local; record: Schemas["Migra
     return null;
   }
   const { details } = copy;
+  const from = details.kafka?.brokers ?? details.from;
+  const unnamed = details.engine === "topics" ? "A Kafka cluster" : "Uploaded rows";
   const programs = details.tables.filter(({ program }) => program != null);
   const moves = details.mapping?.moves?.filter(({ from, to }) => from !== to) ?? [];
   return (
@@ -70,7 +72,7 @@ function MigrationView({ local, record }: { local: Local; record: Schemas["Migra
       <Card title="Options">
         <Facts
           items={[
-            ["Source", details.from.length === 0 ? "Uploaded rows" : <code>{details.from.join(", ")}</code>],
+            ["Source", from.length === 0 ? unnamed : <code>{from.join(", ")}</code>],
             ["Follows changes", details.follow ? "Yes" : "No"],
             ["Overwrites local rows", details.options && (details.options.overwrite ? "Yes" : "No")],
             ["Concurrent tables", details.options?.concurrency],

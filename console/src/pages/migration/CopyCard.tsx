@@ -5,12 +5,16 @@ import { Badge, Card, Message, Notice, type Tone } from "../../components";
 import { formatCount, formatDuration } from "../../format";
 import { AbortCopy, isStuck, NotifySource, PauseCopy, ResumeCopy, Resynchronize } from "./controls";
 import { CopiedLogs, CopiedTables } from "./CopyTables";
+import { KafkaSource } from "./KafkaSource";
 import { isRunning, type Copy } from "./pair";
 
 /** The default rate limit of a migration of topics, which no cluster reaches. */
 const UNLIMITED = 1e9;
 
 function stateOf(record: Schemas["MigrationRecord"]): [Tone, string] {
+  if (record.stage === "switched") {
+    return ["info", "Switched"];
+  }
   if (!isRunning(record)) {
     return record.stage === "aborted" ? ["neutral", "Aborted"] : ["good", "Complete"];
   }
@@ -30,6 +34,14 @@ export function CopyState({ record }: { record: Schemas["MigrationRecord"] }): R
 
 function verificationOf(details: Schemas["MigrationDetails"]): [Tone, string, string] {
   const { verdict } = details;
+  if (details.kafka != null) {
+    const { topics, verified_topics: verified } = details.kafka;
+    return [
+      verified === topics ? "good" : "info",
+      `${verified} of ${topics} topics`,
+      "A second read of the source is compared with each copy.",
+    ];
+  }
   if (details.engine === "topics") {
     return ["neutral", "At the switch", "The switch compares the topics' offsets and digests."];
   }
@@ -117,7 +129,8 @@ export function CopyCard({ copy, at }: { copy: Copy; at: string[] }): ReactNode 
               <strong className={`text-${tone}`}>{verdict}</strong> <Message text={explanation} />
             </dd>
           </div>
-        </dl>
+        </dl>{" "}
+        <KafkaSource details={details} at={at} />
         {details.trouble != null && isRunning(details) && (
           <Notice tone="danger" title="No rows are being copied.">
             <Message text={details.trouble} />

@@ -9,7 +9,8 @@ export function History({ local }: { local: Local }): ReactNode {
   const migrations = local.migrations.map((record) => ({
     id: record.id,
     kind: "Migration",
-    source: record.from.length === 0 ? "Uploaded rows" : <code>{record.cluster}</code>,
+    source:
+      record.from.length > 0 ? <code>{record.cluster}</code> : record.engine === "topics" ? "Kafka" : "Uploaded rows",
     state: <CopyState record={record} />,
     subject: record.application,
   }));

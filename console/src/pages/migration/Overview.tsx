@@ -7,7 +7,7 @@ import { cli } from "../../format/shell";
 import { Clusters } from "./Clusters";
 import { CopyCard } from "./CopyCard";
 import { History } from "./History";
-import { atThisCluster, isRunning, isSuccessor, usePair, type Local } from "./pair";
+import { atThisCluster, isRunning, isSuccessor, useIncoming, usePair, type Local } from "./pair";
 import { Situation } from "./Situation";
 
 /**
@@ -81,6 +81,8 @@ function Introduction({ local }: { local: Local }): ReactNode {
 export function Overview({ local }: { local: Local }): ReactNode {
   const peer = useSelectedPeer(local);
   const [, setParameters] = useSearchParams();
+  const fromKafka = local.migrations.filter((it) => it.kafka != null && (isRunning(it) || it.stage === "switched"));
+  const [copy] = useIncoming(fromKafka);
   const selector = local.peers.length > 1 && (
     <select
       aria-label="Other cluster"
@@ -96,7 +98,12 @@ export function Overview({ local }: { local: Local }): ReactNode {
   );
   return (
     <Page title="Migration" actions={selector} command={cli("migrate", "show", atThisCluster(local.status))}>
-      {peer ? <PairView key={peer.cluster} local={local} peer={peer} /> : <Introduction local={local} />}
+      {copy && <CopyCard copy={copy} at={atThisCluster(local.status)} />}
+      {peer ? (
+        <PairView key={peer.cluster} local={local} peer={peer} />
+      ) : (
+        fromKafka.length === 0 && <Introduction local={local} />
+      )}
       <History local={local} />
     </Page>
   );

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, RetryPolicy};
-use crate::wire::{BrokerList, Planned, TopicMigrationRequest};
+use crate::wire::{
+    BrokerList, KafkaMigrationReport, KafkaMigrationRequest, KafkaSwitchRequest, Planned, TopicMigrationRequest,
+};
 
 impl Admin {
     /// Plans a migration of the plain topics of another cluster, and returns its id.
@@ -14,6 +16,53 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn plan_topic_migration(&self, parameters: &TopicMigrationRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/topic-migrations", parameters).await
+    }
+
+    /// Plans a migration from a Kafka cluster, or changes the selection of the running one.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn plan_kafka_migration(&self, request: &KafkaMigrationRequest) -> Result<Planned, Error> {
+        self.http.post_idempotent("/v1/kafka-migrations", request).await
+    }
+
+    /// Reports what a migration from a Kafka cluster would copy.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn dry_run_kafka_migration(
+        &self,
+        request: &KafkaMigrationRequest,
+    ) -> Result<KafkaMigrationReport, Error> {
+        self.http.post_idempotent("/v1/kafka-migrations/dry-run", request).await
+    }
+
+    /// Opens the topics of a migration from Kafka to producers.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn switch_kafka_migration(
+        &self,
+        id: u64,
+        request: &KafkaSwitchRequest,
+    ) -> Result<KafkaMigrationReport, Error> {
+        self.http
+            .post_idempotent(&format!("/v1/kafka-migrations/{id}/switch"), request)
+            .await
+    }
+
+    /// Reports what prevents the switch of a migration from Kafka.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn dry_run_kafka_switch(
+        &self,
+        id: u64,
+        request: &KafkaSwitchRequest,
+    ) -> Result<KafkaMigrationReport, Error> {
+        self.http
+            .post_idempotent(&format!("/v1/kafka-migrations/{id}/switch/dry-run"), request)
+            .await
     }
 
     /// Reads a page of the plain topics. The request and the response are in the internal binary format that clusters

@@ -28,6 +28,7 @@ use crate::documents::collections::{
 };
 use crate::documents::listing;
 use crate::http::route::{Priority, Route, RouteMatch, RouteTable, Scope, Traffic};
+use crate::kafka::import::routes as kafka_import;
 use crate::kafka::{group_changes, group_routes, producer_ids, redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
@@ -204,6 +205,10 @@ routes! {
     Local    Bulk     Control  POST   "/v1/journals/{app}/pages" => journals::page, Within(Read, "{app}", "_journal");
     Local    Operator Control  DELETE "/v1/journals/{app}/readers/{cluster}" => journals::remove_reader, To(Operate);
     Local    Operator Control  PUT    "/v1/journals/{app}/readers/{cluster}" => journals::add_reader, To(Operate);
+    Local    Bulk     Control  POST   "/v1/kafka-migrations" => kafka_import::plan, To(Operate);
+    Local    Bulk     Control  POST   "/v1/kafka-migrations/dry-run" => kafka_import::dry_run, To(Operate);
+    Local    Bulk     Control  POST   "/v1/kafka-migrations/{migration}/switch" => kafka_import::switch, To(Operate);
+    Local    Bulk     Control  POST   "/v1/kafka-migrations/{migration}/switch/dry-run" => kafka_import::dry_run_switch, To(Operate);
     Local    Operator Control  GET    "/v1/level" => level::show, To(See);
     Local    Operator Control  POST   "/v1/level/hold" => level::hold, Audited(&To(Operate), Operation::HoldLevel);
     Local    Operator Control  POST   "/v1/level/raise" => level::raise, Audited(&To(Operate), Operation::RaiseLevel);

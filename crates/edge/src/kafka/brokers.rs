@@ -11,6 +11,7 @@ use machine::{Body, Catalog, Feature, MemberAttributes, NodeId};
 
 use super::Broker;
 use super::connection::Connection;
+use crate::service::Api;
 
 /// The interval at which a broker compares its knowledge with the replicated state.
 const TICK: Duration = Duration::from_millis(250);
@@ -118,7 +119,7 @@ impl Connection {
 }
 
 /// Publishes this node's additional listeners and, on the leader, the members that are down.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(super) async fn run(broker: Arc<Broker>, api: Api) {
     let (environment, mut seen) = (&broker.environment, (BTreeSet::new(), Instant::default()));
     while broker
         .stopping
@@ -131,6 +132,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         if let leader @ Some(_) = broker.leader() {
             broker.observe_leader(id_of(leader), false);
         }
+        super::import::task::start_if_needed(&broker, &api);
         let is_member = catalog.cluster.nodes.contains_key(&broker.node);
         let leader = broker.cluster.status().leader;
         let Some(leader) = leader.filter(|_| is_member && catalog.serves() && catalog.has(Feature::KafkaListeners))

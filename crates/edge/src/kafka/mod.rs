@@ -15,6 +15,7 @@ mod fetch_session;
 pub(crate) mod group_changes;
 pub(crate) mod group_routes;
 mod groups;
+pub(crate) mod import;
 mod leader_epoch;
 mod log_dirs;
 mod membership;
@@ -82,6 +83,8 @@ pub(crate) struct Broker {
     coordinator: Coordinator,
     successor: SuccessorBrokers,
     leader_age: LeaderAge,
+    /// Starts the task for migrations from Kafka when the first one is planned.
+    import_task: std::sync::Once,
     /// Each kind of message has its own limit, so that one noisy client does not hide the others.
     rejection_log: Rarely,
     closure_log: Rarely,
@@ -110,6 +113,7 @@ impl Broker {
             coordinator: Coordinator::default(),
             successor: SuccessorBrokers::default(),
             leader_age: LeaderAge::default(),
+            import_task: std::sync::Once::new(),
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
             closure_log: Rarely::every(REJECTION_LOG_INTERVAL),
             unsupported_log: Rarely::every(REJECTION_LOG_INTERVAL),
@@ -117,8 +121,8 @@ impl Broker {
         environment.spawn_essential("kafka-packer", batcher::run(broker.clone(), waiting));
         let task = broker.clone();
         environment.spawn_restarting("kafka-coordinator", move || coordinator::run(task.clone()));
-        let task = broker.clone();
-        environment.spawn_restarting("kafka-brokers", move || brokers::run(task.clone()));
+        let (task, api) = (broker.clone(), api.clone());
+        environment.spawn_restarting("kafka-brokers", move || brokers::run(task.clone(), api.clone()));
         broker
     }
 

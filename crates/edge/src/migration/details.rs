@@ -25,6 +25,13 @@ pub(crate) fn of(index: Index, catalog: &Catalog, id: ChangeId) -> Option<Migrat
     if plan.is_for_topics() {
         status.engine = Some(MigrationEngine::Topics);
     }
+    if let Some(import) = catalog.kafka_import.iter().find(|import| import.change == id) {
+        let kafka = status.kafka.insert(Default::default());
+        (kafka.brokers, kafka.problems) = (import.source.brokers.clone(), import.problems.clone());
+        (kafka.topics, kafka.lag_seconds) = (import.topics.len() as u64, import.lag_seconds);
+        kafka.verified_topics = import.topics.values().filter(|topic| topic.is_complete).count() as u64;
+        status.resynchronizations = import.restarts;
+    }
     if let Some(replication) = catalog.replications.get(&id) {
         status.engine = Some(MigrationEngine::Journal);
         status.verdict = Some(verdict(&replication.verdict));

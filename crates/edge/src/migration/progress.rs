@@ -59,6 +59,17 @@ async fn local_counts(
 ) -> Result<MigrationProgress, ApiError> {
     let (plan, mut progress) = (&migration.plan, MigrationProgress::default());
     progress.migration = change.0;
+    if let Some(import) = catalog.kafka_import.iter().find(|import| import.change == change) {
+        for topic in import.topics.values() {
+            let mut copy = CopyProgress::new(
+                topic.source_name.clone(),
+                topic.verified.iter().map(|end| end.0).fold(0, u64::saturating_add),
+            );
+            copy.total = Some(topic.total.max(copy.copied));
+            progress.topics.push(copy);
+        }
+        return Ok(progress);
+    }
     if plan.is_for_topics() {
         let topics = api.cluster.topic_page(TopicPageRequest::default()).await?.topics;
         let copies = topics.iter().filter(|(name, _)| is_copied(catalog, name));

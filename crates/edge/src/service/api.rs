@@ -49,6 +49,7 @@ pub(crate) struct ApiState {
     pub(crate) environment: Environment,
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) topics: Option<Arc<dyn Topics>>,
+    pub(crate) kafka_sources: Option<credentials::kafka_source::KafkaSources>,
     pub(crate) kafka_metrics: Arc<crate::telemetry::KafkaMetrics>,
     pub(crate) router: Arc<Router>,
     pub(crate) limits: Limits,

@@ -63,6 +63,14 @@ impl Reader {
         }
     }
 
+    /// Creates a reader for a response, which can list every replica of a large cluster.
+    pub(crate) fn of_response(bytes: Bytes) -> Reader {
+        Reader {
+            bytes,
+            elements_left: 20 * ELEMENTS_MAX,
+        }
+    }
+
     /// Returns whether all bytes have been read.
     #[must_use]
     pub fn is_empty(&self) -> bool {

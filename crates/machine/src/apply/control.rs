@@ -80,6 +80,7 @@ impl Machine {
             | Body::ImportEvents(_)
             | Body::ControlJournal(_)
             | Body::MigrateTopics(_)
+            | Body::ImportKafka(_)
             | Body::Replicate(_)
             | Body::ControlMigration(_)
             | Body::HandOver(_)
@@ -132,6 +133,7 @@ impl Machine {
             Body::ControlJournal(request) => self.control_journal(index, request, world)?,
             Body::Replicate(request) => self.replicate(index, request, world)?,
             Body::StepLineage(step) => crate::migration::takeover::lineage::apply(self.catalog_mut(), at, step),
+            Body::ImportKafka(request) => self.import_kafka(index, request, world)?,
             Body::MigrateTopics(request) => self.migrate_topics(index, request, world)?,
             Body::HandOver(request) => self.hand_over(index, request, world)?,
             Body::PlanTakeover(plan) => crate::migration::takeover::plan(self.catalog_mut(), at, plan),

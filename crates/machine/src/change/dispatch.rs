@@ -67,7 +67,8 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
             Subject::Members(_) if stage != Stage::Switched => {
                 members::perform_step(catalog, index, request.change, request.step)
             }
-            Subject::Migration(_) => migration::perform_step(catalog, request.change, request.step),
+            Subject::Migration(_) => migration::kafka_import::check_finalization(catalog, request)
+                .and_then(|()| migration::perform_step(catalog, request.change, request.step)),
             Subject::Takeover(_) => takeover::perform_step(catalog, request.change, request.step),
             Subject::Security(_) => tls::perform_step(catalog, index, request.change, request.step),
             // The Raft configuration is already changing, and that must run to completion.
@@ -99,6 +100,7 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
         }
         (Step::Revert, Stage::Finalized) => "it is permanent; deploy the previous code as a new version",
         (Step::Revert, Stage::Preparing | Stage::Ready) => "it has not taken effect yet, so abort it instead",
+        (Step::Abort, Stage::Switched) if matches!(change.subject, Subject::Migration(_)) => "finalize it instead",
         (Step::Abort, Stage::Switched) => "revert it instead",
         (Step::Finalize | Step::Confirm, Stage::Preparing | Stage::Ready) => "wait for it to take effect, or abort it",
         (Step::Switch | Step::Approve, Stage::Switched) => "the new version is already active",

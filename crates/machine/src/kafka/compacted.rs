@@ -91,7 +91,7 @@ impl Extent {
     pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs, first_open: Option<Offset>) -> bool {
         let lag = self
             .topic(catalog)
-            .filter(|topic| !catalog.is_topic_frozen(&topic.name))
+            .filter(|topic| catalog.compacts_topic(&topic.name))
             .and_then(|topic| topic.compaction_lag_ms(catalog));
         self.dirty.zip(lag).is_some_and(|((offset, appended), lag)| {
             appended.0.saturating_add(lag) <= now.0 && first_open.is_none_or(|first| offset < first)

@@ -289,7 +289,7 @@ impl ApplyContext<'_, '_> {
     }
 }
 
-fn check_name(name: &str) -> Result<(), Code> {
+pub(super) fn check_name(name: &str) -> Result<(), Code> {
     let is_valid = !name.is_empty() && name.len() <= limits::TOPIC_NAME_BYTES_MAX && !name.contains(char::is_control);
     is_valid.then_some(()).ok_or(Code::INVALID_GROUP_ID)
 }

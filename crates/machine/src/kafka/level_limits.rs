@@ -48,7 +48,7 @@ impl Catalog {
     pub fn entry_bytes_max(&self, body: &Body) -> usize {
         let is_large = matches!(
             body.bare(),
-            Body::Kafka(_) | Body::MigrateTopics(_) | Body::StepTakeover(_)
+            Body::Kafka(_) | Body::MigrateTopics(_) | Body::ImportKafka(_) | Body::StepTakeover(_)
         );
         if is_large && self.has(Feature::LargeBatches) {
             limits::LARGE_ENTRY_BYTES_MAX

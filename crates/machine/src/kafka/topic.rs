@@ -208,7 +208,7 @@ fn is_free_audit_version(catalog: &Catalog, name: &str) -> bool {
     is_version && catalog.has(Feature::TopicConfigs)
 }
 
-fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
+pub(super) fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
     if catalog.source(name).is_some() && !is_free_audit_version(catalog, name) {
         return Err(refused("topic_exists", format!("topic {name} already exists")));
     }
@@ -323,6 +323,7 @@ impl Machine {
         catalog.topics.remove(&topic.name);
         catalog.topic_defaults.inherited.remove(&topic.name);
         catalog.topic_copies.topics.remove(&topic.name);
+        self.forget_imported_topic(&topic.name);
         Ok(())
     }
 

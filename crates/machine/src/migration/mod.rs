@@ -7,6 +7,7 @@ mod check;
 pub(crate) mod cutover;
 mod events;
 pub mod journal;
+pub mod kafka_import;
 mod mapping;
 pub mod model;
 pub mod registry;
@@ -84,10 +85,21 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
                 let reason = format!("takeover {takeover} depends on this migration: abort that change first");
                 return Err(refused("step_refused", reason));
             }
+            kafka_import::release_copies(catalog, id);
             lifecycle::end(catalog, id, Stage::Aborted);
             Ok(ChangeEventKind::MigrationStopped)
         }
-        Step::Switch | Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
+        // Only a migration from Kafka switches, which these two steps require.
+        Step::Finalize => {
+            lifecycle::end(catalog, id, Stage::Finalized);
+            Ok(ChangeEventKind::MigrationFinalized)
+        }
+        Step::Revert => Err(refused(
+            "step_refused",
+            "a migration from Kafka cannot be reverted, because it never writes to its source. You can point the clients \
+ at the source again, but it lacks the records and offsets that were written here since the switch",
+        )),
+        Step::Switch | Step::Approve | Step::Confirm => Err(refused(
             "step_refused",
             format!("migration {id} does not support that step: stop it, or let it continue"),
         )),
@@ -111,9 +123,14 @@ fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
     if !migration.has_reached(Index(0)) || change.stage != Stage::Preparing {
         return;
     }
+    let records = migration
+        .streams
+        .iter()
+        .filter(|_| migration.plan.is_from_kafka())
+        .map(|one| one.imported);
     let (follows, rows) = (
         migration.plan.follow,
-        migration.tables.iter().map(|one| one.written).sum(),
+        migration.tables.iter().map(|one| one.written).chain(records).sum(),
     );
     catalog.record_event(id, at, ChangeEventKind::MigrationComplete { rows, follows });
     if !follows {
@@ -141,7 +158,7 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
             },
         },
     };
-    if change.stage.is_final() {
+    if change.stage.is_final() || change.stage == Stage::Switched {
         return Report::default();
     }
     let mut blockers: Vec<Blocker> = ahead.map(blocker).collect();

@@ -248,6 +248,7 @@ fields!(Catalog {
     steps: [Changes],
     renames: [Changes],
     precopy: [Migrations],
+    kafka_import: [Migrations],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The name under which the progress of all partitions is shown.
-const PARTITIONS: &str = "all partitions";
+pub(super) const PARTITIONS: &str = "all partitions";
 
 /// The options of a topic migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -196,7 +196,7 @@ fn check(catalog: &Catalog, plan: &PlanMigration, excluded: &BTreeSet<String>) -
     Err(reason)
 }
 
-fn begin(
+pub(super) fn begin(
     catalog: &mut Catalog,
     at: (Index, TimeMs),
     plan: PlanMigration,

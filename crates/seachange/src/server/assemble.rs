@@ -230,6 +230,7 @@ async fn assemble_in_group(
     let endpoints = calls::open(options.endpoints_file.as_deref(), &environment).map_err(Error::Endpoints)?;
     let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
     let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
+    let kafka_sources = Some(super::kafka::sources(&options.kafka, &environment));
     let (environment, tls) = with_tls(config, environment)?;
     identity::add_client_facing(&options.identity, tls.as_deref()).map_err(Error::Tls)?;
     let http = listen(&environment, "http", &config.http).await?;
@@ -262,6 +263,7 @@ async fn assemble_in_group(
     };
     let edge_options = EdgeOptions {
         topics: Some(node.topics()),
+        kafka_sources,
         auth,
         allowed_hosts: config.allowed_hosts.clone(),
         observe: ObserveOptions {

@@ -1,7 +1,8 @@
-//! Opens a node's additional Kafka listeners.
+//! Opens a node's additional Kafka listeners, and its access to other Kafka clusters.
 
 use std::collections::BTreeMap;
 
+use credentials::kafka_source::KafkaSources;
 use edge::KafkaListener;
 use environment::Environment;
 use machine::limits::ADDRESS_BYTES_MAX;
@@ -11,6 +12,13 @@ use super::config::{Address, Config, Kafka};
 
 /// The maximum number of additional listeners.
 const LISTENERS_MAX: usize = 16;
+
+pub(super) fn sources(kafka: &Kafka, environment: &Environment) -> KafkaSources {
+    KafkaSources {
+        environment: environment.clone(),
+        file: kafka.source_file.clone(),
+    }
+}
 
 /// Binds the configured listeners.
 pub(super) async fn open(

@@ -39,7 +39,10 @@ impl Run {
             let rng = Rng::new(script.seed, &workload.to_string());
             let host = if workload == Workload::Calls {
                 calls::RECEIVER
-            } else if matches!(workload, Workload::Reverts | Workload::Steps | Workload::Conversions) {
+            } else if matches!(
+                workload,
+                Workload::Reverts | Workload::Steps | Workload::Conversions | Workload::KafkaImport
+            ) {
                 REVERTS_HOST
             } else if workload == Workload::Releases {
                 releases::HOST

@@ -61,11 +61,13 @@ pub enum Workload {
     Steps,
     /// Conversions of collections, and their reverts.
     Conversions,
+    /// The Kafka workload, whose topics the second cluster copies through the Kafka protocol.
+    KafkaImport,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 13] = [
+    pub const ALL: [Workload; 14] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -79,6 +81,7 @@ impl Workload {
         Workload::Releases,
         Workload::Steps,
         Workload::Conversions,
+        Workload::KafkaImport,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -102,7 +105,10 @@ impl Workload {
     /// Returns whether the nodes must open their Kafka ports.
     #[must_use]
     pub fn uses_kafka(self) -> bool {
-        matches!(self, Workload::Kafka | Workload::Migration | Workload::KafkaRecovery)
+        matches!(
+            self,
+            Workload::Kafka | Workload::Migration | Workload::KafkaRecovery | Workload::KafkaImport
+        )
     }
 
     /// Returns whether the workload runs only in the plans and scenarios that were written for it.
@@ -110,6 +116,7 @@ impl Workload {
         matches!(
             self,
             Workload::Migration
+                | Workload::KafkaImport
                 | Workload::KafkaRecovery
                 | Workload::Calls
                 | Workload::Reverts
@@ -136,6 +143,7 @@ impl Workload {
             Workload::Releases => "releases",
             Workload::Steps => "steps",
             Workload::Conversions => "conversions",
+            Workload::KafkaImport => "kafka-import",
         }
     }
 
@@ -154,6 +162,7 @@ impl Workload {
             Workload::Reverts => Feature::Remainders,
             Workload::Releases => Feature::RowChecks,
             Workload::Steps | Workload::Conversions => Feature::Steps,
+            Workload::KafkaImport => Feature::KafkaImports,
         }
     }
 
@@ -173,6 +182,7 @@ impl Workload {
             Workload::Releases => releases::run(context).await,
             Workload::Steps => releases::steps::run(context).await,
             Workload::Conversions => documents::conversions::run(context).await,
+            Workload::KafkaImport => kafka::import::run(context).await,
         }
     }
 }

@@ -176,6 +176,8 @@ features! {
     Acls 4 "Kafka ACLs are converted to grants, which can allow more than the ACLs do";
     /// Topic configs have cluster-wide defaults.
     TopicDefaults 4 "the defaults of topic configs cannot be changed";
+    /// Topics can be migrated from a Kafka cluster.
+    KafkaImports 4 "topics cannot be migrated from a Kafka cluster";
 }
 
 #[cfg(test)]

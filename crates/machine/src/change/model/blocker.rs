@@ -221,14 +221,15 @@ fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fence
 }
 
 fn awaiting_source(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, paused: bool, error: &str) -> fmt::Result {
-    let cluster = cluster.name();
+    let source = if cluster == ClusterId(0) {
+        "the source".to_owned()
+    } else {
+        format!("cluster {}", cluster.name())
+    };
     match error {
         _ if paused => formatter.write_str("the migration is paused: resume it with `seachange migrate resume`"),
-        "" => write!(
-            formatter,
-            "streams or topics are still being copied from cluster {cluster}"
-        ),
-        error => write!(formatter, "cannot read from cluster {cluster}: {error}"),
+        "" => write!(formatter, "streams or topics are still being copied from {source}"),
+        error => write!(formatter, "cannot read from {source}: {error}"),
     }
 }
 

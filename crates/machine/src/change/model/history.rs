@@ -199,6 +199,10 @@ pub enum ChangeEventKind {
     },
     /// The migration was stopped.
     MigrationStopped,
+    /// The topics of a migration from Kafka began to accept producers.
+    TopicsOpened,
+    /// A migration from Kafka stopped watching its source.
+    MigrationFinalized,
     /// A takeover from another cluster was planned.
     TakeoverPlanned {
         /// The source cluster.
@@ -290,6 +294,8 @@ variants!(ChangeEventKind {
     35 SecuritySwitched { tls_only, finalized },
     36 SecurityReverted {},
     37 SecurityFinalized {},
+    38 TopicsOpened {},
+    39 MigrationFinalized {},
 });
 
 /// The safeguard that caused an automatic revert.
@@ -358,6 +364,8 @@ impl ChangeEventKind {
             ChangeEventKind::MigrationPlanned { .. } => "migration_planned",
             ChangeEventKind::MigrationComplete { .. } => "migration_complete",
             ChangeEventKind::MigrationStopped => "migration_stopped",
+            ChangeEventKind::TopicsOpened => "topics_opened",
+            ChangeEventKind::MigrationFinalized => "migration_finalized",
             ChangeEventKind::TakeoverPlanned { .. } => "takeover_planned",
             ChangeEventKind::OtherFenced { .. } => "other_fenced",
             ChangeEventKind::TakenOver { .. } => "taken_over",
@@ -449,6 +457,16 @@ impl fmt::Display for ChangeEventKind {
 /// Formats the events of migrations and takeovers.
 fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     match what {
+        ChangeEventKind::MigrationPlanned {
+            application,
+            cluster: ClusterId(0),
+        } if application == crate::migration::model::topics::TOPICS => {
+            formatter.write_str("planned: copy the topics of a Kafka cluster")
+        }
+        ChangeEventKind::TopicsOpened => formatter.write_str("switched: the topics accept producers"),
+        ChangeEventKind::MigrationFinalized => {
+            formatter.write_str("finalized: the source is no longer checked for new records")
+        }
         ChangeEventKind::MigrationPlanned { application, cluster } => {
             let cluster = cluster.name();
             write!(formatter, "planned: rows of {application} come from cluster {cluster}")

@@ -76,6 +76,9 @@ impl fmt::Display for Subject {
             Subject::Members(Roster { before, after }) => {
                 write!(formatter, "the voters from {} to {}", ids(before), ids(after))
             }
+            Subject::Migration(migration) if migration.plan.is_from_kafka() => {
+                formatter.write_str("the topics of a Kafka cluster")
+            }
             Subject::Migration(migration) if migration.plan.is_for_topics() => {
                 write!(
                     formatter,

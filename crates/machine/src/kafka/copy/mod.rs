@@ -8,6 +8,7 @@ mod activation;
 mod client_state;
 pub(crate) mod copied_producers;
 mod difference;
+mod import;
 mod page;
 mod update;
 
@@ -26,7 +27,9 @@ impl Catalog {
         let state = self.topic_copies.migration.as_ref()?;
         let change = self.changes.get(&state.change)?;
         match &change.subject {
-            Subject::Migration(migration) if !change.stage.is_final() => Some((migration, state)),
+            Subject::Migration(migration) if matches!(change.stage, Stage::Preparing | Stage::Ready) => {
+                Some((migration, state))
+            }
             _ => None,
         }
     }

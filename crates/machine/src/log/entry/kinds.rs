@@ -9,6 +9,7 @@ use crate::calls::model::entries as calls;
 use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::migration::model::journal::ControlJournal;
+use crate::migration::model::kafka_import::ImportKafka;
 use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
@@ -247,6 +248,8 @@ kinds! {
     71 PurgeRemainders(body: PurgeRemainders) [MayUseReserve, Since(Feature::Remainders)];
     /// Changes the defaults of topic options.
     72 SetTopicDefaults(body: topic::ConfigChanges) [MayUseReserve, Since(Feature::TopicDefaults)];
+    /// Plans, advances or switches a migration from a Kafka cluster.
+    73 ImportKafka(body: ImportKafka) [Since(Feature::KafkaImports)];
 }
 
 impl Body {

@@ -161,6 +161,11 @@ fn of_level_4() -> Vec<Body> {
             displaced: false,
         }),
         Body::SetTopicDefaults([("retention.ms".into(), Some("-1".into()))].into()),
+        Body::ImportKafka(crate::migration::model::kafka_import::ImportKafka::Plan {
+            source: Default::default(),
+            rate: Some(7),
+            deadline: None,
+        }),
     ]
 }
 

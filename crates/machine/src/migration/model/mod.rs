@@ -4,6 +4,7 @@ pub mod assessment;
 pub(crate) mod cutover;
 pub(crate) mod import;
 pub mod journal;
+pub mod kafka_import;
 pub mod lineage;
 pub mod mapping;
 pub mod precopy;

@@ -61,6 +61,8 @@ impl Body {
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
+
+            Body::ImportKafka(request) => Action::to(request.required_right()),
             Body::SetTopicDefaults(_) => Action::to_set_topic_defaults(),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),

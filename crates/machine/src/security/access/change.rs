@@ -100,7 +100,7 @@ impl Access {
             ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
             ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
             ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
-            ChangeAccess::AddAcl { to, acl } => self.add_acl(to, acl)?,
+            ChangeAccess::AddAcl { to, acl } => self.add_acls(vec![(to, acl)])?,
             ChangeAccess::RemoveAcl { from, acl } => self.remove_acl(&from, &acl),
             ChangeAccess::Give { to, role } => self.assign(to, role)?,
             ChangeAccess::Take { from, role } => {
@@ -201,11 +201,32 @@ impl Access {
         }
     }
 
-    fn add_acl(&mut self, to: Holder, acl: Acl) -> Result<(), Rejection> {
-        let (Holder::Principal { name } | Holder::Group { name }) = &to;
-        check_principal(name)?;
-        acl.validate().map_err(|reason| ("access_invalid", reason))?;
-        self.acls.entry(to).or_default().insert(acl);
+    /// Returns this state with further ACLs.
+    ///
+    /// # Errors
+    /// Returns the reason why they cannot be added.
+    pub fn with_acls(&self, acls: Vec<(Holder, Acl)>) -> Result<Access, String> {
+        let mut after = self.clone();
+        after.add_acls(acls).map_err(|(_, reason)| reason)?;
+        if after.evaluate(None, &Action::to(Right::Administer)).is_allowed() {
+            return Err("anonymous clients cannot be administrators".to_owned());
+        }
+        if after.to_bytes().len() > limits::ACCESS_BYTES_MAX {
+            return Err(format!(
+                "the ACLs, roles and tokens would exceed {} bytes",
+                limits::ACCESS_BYTES_MAX
+            ));
+        }
+        Ok(after)
+    }
+
+    fn add_acls(&mut self, acls: Vec<(Holder, Acl)>) -> Result<(), Rejection> {
+        for (to, acl) in acls {
+            let (Holder::Principal { name } | Holder::Group { name }) = &to;
+            check_principal(name)?;
+            acl.validate().map_err(|reason| ("access_invalid", reason))?;
+            self.acls.entry(to).or_default().insert(acl);
+        }
         let max = limits::ACCESS_BYTES_MAX / 2;
         if self.acls.to_bytes().len() > max {
             let message = format!("the ACLs would exceed the limit of {max} bytes: delete some, or use prefixes");

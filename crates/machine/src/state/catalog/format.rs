@@ -118,6 +118,7 @@ const PARTS: &[Part] = &[
     field!(precopy),
     field!(cluster.access.acls),
     field!(topic_defaults),
+    field!(kafka_import),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

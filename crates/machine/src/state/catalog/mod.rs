@@ -100,6 +100,8 @@ pub struct Catalog {
     pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
     /// The timers and sessions that a takeover has copied before its fence.
     pub precopy: Section<Option<crate::migration::model::precopy::Precopy>>,
+    /// The most recent migration from a Kafka cluster, which may have ended.
+    pub kafka_import: Section<Option<crate::migration::model::kafka_import::KafkaImport>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

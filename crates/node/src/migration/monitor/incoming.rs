@@ -22,6 +22,9 @@ pub(crate) fn recorded_problem(catalog: &Catalog, id: ChangeId, migration: &Migr
             row.message()
         )));
     }
+    if let Some(problem) = kafka_problem(catalog, id) {
+        return Some(problem);
+    }
     if !migration.source_error.is_empty() {
         return Some(ProblemKind::MigrationStalled.with(format!(
             "{name} cannot read from its source ({}): see `seachange migrate show {id}`",
@@ -41,6 +44,21 @@ pub(crate) fn recorded_problem(catalog: &Catalog, id: ChangeId, migration: &Migr
          then `seachange migrate resume {id} --resync`",
         tables.join(", ")
     )))
+}
+
+fn kafka_problem(catalog: &Catalog, id: ChangeId) -> Option<Problem> {
+    let (stage, migration, import) = catalog
+        .running_kafka_import()
+        .filter(|(.., import)| import.change == id)?;
+    let is_readable = migration.source_error.is_empty();
+    match (stage, import.problems.first_key_value()) {
+(Stage::Switched, Some((topic, what))) => Some(ProblemKind::SplitBrain.with(format!(
+"the source of migration {id} is still in use (topic {topic}: {what}): move its producers, and see `seachange migrate show {id}`"))),
+(_, Some((topic, reason))) if is_readable => Some(ProblemKind::MigrationBlocked.with(format!(
+"migration {id} cannot copy topic {topic} ({reason}): see `seachange migrate show {id}`"))),
+(Stage::Ready, None) if is_readable && import.lag_seconds > LAG_MAX.as_secs() => Some(lagging(id, migration)),
+_ => None,
+}
 }
 
 fn describe(id: ChangeId, migration: &Migration) -> String {
@@ -63,6 +81,11 @@ impl LagTracker {
         findings: &mut Findings,
     ) {
         let earlier = std::mem::take(&mut self.0);
+        if let Some((Stage::Ready, _, import)) = catalog.running_kafka_import() {
+            findings
+                .lags
+                .insert(import.change, Duration::from_secs(import.lag_seconds));
+        }
         for (id, change, migration) in catalog.migrations().filter(|(.., it)| !it.plan.from.is_empty()) {
             let (source, problem) = (migration.plan.cluster, recorded_problem(catalog, id, migration));
             let is_explained = problem.is_some();

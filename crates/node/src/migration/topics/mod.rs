@@ -58,7 +58,7 @@ impl TopicCopier {
             reverse.plan(&self.watch, &*self.commands).await;
             while !self.watch.is_stopping() && self.copy_next(&mut reader).await {}
             let (now, catalog) = (self.watch.now(), self.watch.catalog());
-            pause = match catalog.topic_migration() {
+            pause = match catalog.topic_migration().filter(|(it, _)| !it.plan.is_from_kafka()) {
                 Some(_) if now < reader.due => (reader.due - now).min(EXECUTOR_INTERVAL),
                 None if !reverse.is_pending(&catalog) => EXECUTOR_INTERVAL,
                 Some(_) | None => MIGRATION_FOLLOW_PAUSE,
@@ -69,7 +69,10 @@ impl TopicCopier {
     /// Runs a round if one is due. Returns whether the next one should follow without waiting for a change.
     async fn copy_next(&self, reader: &mut Reader) -> bool {
         let catalog = self.watch.catalog();
-        let Some((migration, state)) = catalog.topic_migration().filter(|(migration, _)| !migration.paused) else {
+        let Some((migration, state)) = catalog
+            .topic_migration()
+            .filter(|(it, _)| !it.paused && !it.plan.is_from_kafka())
+        else {
             *reader = Reader::default();
             return false;
         };

@@ -187,7 +187,12 @@ pub(super) async fn wait_for_copy(
     let mut interval = POLL_INTERVAL / 8;
     loop {
         let details = show::fetch(admin, id).await?;
-        let rows: u64 = details.tables.iter().map(|table| table.read).sum();
+        let records = details
+            .streams
+            .iter()
+            .filter(|_| details.kafka.is_some())
+            .map(|stream| stream.taken);
+        let rows: u64 = details.tables.iter().map(|table| table.read).chain(records).sum();
         progress.show(0, || format!("{} rows so far", output::grouped(rows)));
         let is_verifying = show::verdict(&details) == Some(MigrationVerdictState::Pending) && !details.paused;
         let is_working = details.stage == Stage::Preparing || (details.stage == Stage::Ready && is_verifying);

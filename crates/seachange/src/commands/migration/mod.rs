@@ -7,6 +7,7 @@ mod control;
 mod dry_run;
 mod estimate;
 pub(super) mod export;
+mod kafka;
 mod mapping;
 mod remainders;
 mod remote;
@@ -82,22 +83,18 @@ Examples:
   seachange migrate start --from source:7070 --app ledger --follow --filter 'accounts=.document.balance > 0'
   seachange migrate start --from source:7070 --app ledger --table accounts --as-command import
   seachange migrate start --from source:7070 --topics --follow
+  seachange migrate start --from kafka://broker:9092 --dry-run
   seachange migrate start --from accounts.csv --app ledger --table accounts --key id
   seachange migrate start --from etcd://127.0.0.1:2379/accounts/ --app ledger --table accounts
 
 --at specifies the target cluster. The application must be installed in both clusters; document collections are created automatically.
 A repeated migration writes only the rows that have changed. After Ctrl-C the migration continues: see `seachange migrate show`.")]
 pub struct StartArguments {
-    /// Source: HTTP addresses of another cluster's nodes, a file of rows, or etcd as etcd://HOST:PORT/PREFIX
+    /// Source: HTTP addresses of another cluster's nodes, a file of rows, kafka://HOST:PORT, or etcd://HOST:PORT/PREFIX
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]")]
     pub from: Vec<String>,
-    /// Name of the application
-    #[arg(
-        long,
-        required_unless_present = "topics",
-        default_value = "",
-        hide_default_value = true
-    )]
+    /// Name of the application; required unless topics are copied
+    #[arg(long, default_value = "", hide_default_value = true)]
     pub app: String,
     /// Field that contains the key, for a file with one document per line
     #[arg(long, value_name = "FIELD")]
@@ -148,6 +145,8 @@ pub struct StartArguments {
     pub mapping: MappingArgs,
     #[command(flatten)]
     pub topics: topics::TopicFlags,
+    #[command(flatten)]
+    pub kafka: kafka::KafkaFlags,
     #[command(flatten)]
     pub remote: RemoteFlags,
     #[command(flatten)]

@@ -38,7 +38,8 @@ pub struct RevertArguments {
 /// Flags of `migrate finalize`.
 #[derive(Debug, clap::Args)]
 pub struct FinalizeArguments {
-    /// Do not stop the other cluster's reverse migrations, because that cluster is gone
+    /// Do not stop the other cluster's reverse migrations, because that cluster is gone; from Kafka, accept that the source
+    /// may have later records
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]
@@ -133,6 +134,10 @@ impl RevertArguments {
     /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
+        if super::kafka::switched(&admin).await?.is_some() && !super::kafka::has_open_takeover(&admin).await? {
+            let remedy = "You can point the clients at the source again, but it lacks the records and offsets that were written here since the switch.";
+            return Err(CliError::failed("a migration from Kafka cannot be reverted", remedy).into());
+        }
         let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
         let status = admin.status().await?;
         let addresses = status.members.into_iter().map(|member| member.http_address);
@@ -270,6 +275,9 @@ impl FinalizeArguments {
     /// Fails if the serving cluster rejects the request or does not respond.
     pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
+        if let Some(status) = super::kafka::switched(&admin).await? {
+            return super::kafka::finalize(&admin, &status, self.force, &self.cluster).await;
+        }
         let takeover = match last_takeover(&admin, |stage| stage == Stage::Switched).await {
             Ok(takeover) => takeover,
             Err(error) => {

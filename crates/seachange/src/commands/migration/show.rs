@@ -1,7 +1,9 @@
 //! `seachange migrate show`, and the description of a migration that the other subcommands print.
 
 use client::Admin;
-use client::wire::{Code, MigrationStatus, MigrationTableRecord, MigrationVerdictState, Stage};
+use client::wire::{
+    Code, KafkaMigrationState, MigrationStatus, MigrationTableRecord, MigrationVerdictState, Stage, TOPICS_APPLICATION,
+};
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
@@ -71,8 +73,53 @@ fn state(details: &MigrationStatus) -> &'static str {
     }
 }
 
+fn kafka_lines(details: &MigrationStatus, kafka: &KafkaMigrationState) -> Vec<String> {
+    let is_following = details.stage == Stage::Ready && !details.paused && details.trouble.is_none();
+    let state = if is_following {
+        format!("following, {} s behind", kafka.lag_seconds)
+    } else {
+        state(details).to_owned()
+    };
+    let records = output::grouped(details.streams.iter().map(|stream| stream.taken).sum());
+    let mut lines = vec![
+        format!(
+            "migration {}: topics from kafka://{}, {state}",
+            details.id,
+            kafka.brokers.join(",")
+        ),
+        format!(
+            "  topics: {}, verified: {}, records and markers: {records}",
+            kafka.topics, kafka.verified_topics
+        ),
+    ];
+    if details.resynchronizations > 0 {
+        lines.push(format!(
+            "  topics that were copied again after a missed tombstone: {}",
+            details.resynchronizations
+        ));
+    }
+    let problems = kafka
+        .problems
+        .iter()
+        .map(|(topic, what)| format!("NOT COPIED  topic:{topic}  {what}"));
+    lines.extend(
+        details
+            .trouble
+            .clone()
+            .into_iter()
+            .chain(problems)
+            .map(|text| format!("  {}", output::one_line(&text))),
+    );
+    lines
+}
+
 fn lines(details: &MigrationStatus) -> Vec<String> {
-    let from = if details.from.is_empty() {
+    if let Some(kafka) = &details.kafka {
+        return kafka_lines(details, kafka);
+    }
+    let from = if details.from.is_empty() && details.application == TOPICS_APPLICATION {
+        "a Kafka cluster".to_owned()
+    } else if details.from.is_empty() {
         "uploaded rows".to_owned()
     } else {
         format!("cluster {} ({})", details.cluster, details.from.join(", "))

@@ -7,7 +7,7 @@ use machine::DOCUMENTS;
 
 use super::remote::Remote;
 use super::source::{self, Source};
-use super::{StartArguments, collections, compat, control, estimate, show};
+use super::{StartArguments, collections, compat, control, estimate, kafka, show};
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
 use crate::cli::output;
@@ -23,19 +23,49 @@ impl StartArguments {
         let flags = [
             (self.estimate, "--estimate"),
             (self.remote.from_token_file.is_some(), "--from-token-file"),
-            (self.topics.enabled, "--topics"),
             (!mapping.is_empty(), "--filter, --map, --lookup or --history"),
             (self.concurrency.is_some(), "--concurrency"),
             (self.page_size.is_some(), "--page-size"),
             (self.overwrite, "--overwrite"),
             (self.accept_restored_source, "--accept-restored-source"),
+            (self.topics.enabled, "--topics"),
         ];
         flags.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
+    }
+
+    fn check_kafka_flags(&self, mapping: &MappingSpec) -> Result<(), CliError> {
+        self.import.check(None)?;
+        let names_rows =
+            !self.app.is_empty() || !self.tables.is_empty() || self.transform.is_some() || self.key.is_some();
+        let flag = names_rows
+            .then_some("--app, --table, --key or --transform")
+            .or(self.cluster_flag(mapping).filter(|flag| *flag != "--topics"));
+        flag.map_or(Ok(()), |flag| {
+            Err(CliError::usage(
+                format!("{flag} does not apply to a Kafka cluster"),
+                "Omit the flag.",
+            ))
+        })
     }
 
     /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
     fn check_flags(&self, source: Option<&Source>, mapping: &MappingSpec) -> Result<(), CliError> {
         self.import.check(source)?;
+        if self.kafka.are_set() {
+            return Err(CliError::usage(
+                "--dry-run, --acls, --include-topic and --rename-topic require --from kafka://HOST:PORT",
+                "Omit the flag.",
+            ));
+        }
+        if !self.topics.enabled && self.app.is_empty() {
+            return Err(CliError::usage(
+                "--app is required",
+                "Specify the application, or --topics.",
+            ));
+        }
+        if !self.topics.enabled && !self.topics.excluded_topics.is_empty() {
+            return Err(CliError::usage("--exclude-topic requires --topics", "Add that flag."));
+        }
         if source.is_some() && self.transform.is_some() && self.tables.is_empty() {
             let what = "--transform requires --table if --from names a file or etcd";
             return Err(CliError::usage(what, "Specify the table."));
@@ -65,6 +95,10 @@ impl StartArguments {
         let admin = self.cluster.admin(&environment)?.here();
         let source = Source::of(&self.from);
         let mapping = self.mapping.spec().map_err(|what| CliError::usage(what, ""))?;
+        if let Some(brokers) = kafka::brokers(&self.from) {
+            self.check_kafka_flags(&mapping)?;
+            return kafka::start(&admin, brokers, &self, &environment).await;
+        }
         self.check_flags(source.as_ref(), &mapping)?;
         if self.estimate {
             let source_cluster = remote.estimated_cluster(&self.cluster.at, &self.from).await?;

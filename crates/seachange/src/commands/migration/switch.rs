@@ -37,7 +37,7 @@ Examples:
 --at specifies the cluster that takes over. It must already follow all tables and streams of the other one: `seachange migrate start --follow`.
 The other cluster pauses briefly, and then forwards all requests. `seachange migrate revert` switches back.")]
 pub struct SwitchArguments {
-    /// HTTP addresses of nodes of the cluster that currently serves
+    /// HTTP addresses of nodes of the cluster that currently serves, or kafka://HOST:PORT
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
     pub from: Vec<String>,
     #[command(flatten)]
@@ -84,6 +84,9 @@ impl SwitchArguments {
     /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
+        if let Some(brokers) = super::kafka::brokers(&self.from) {
+            return super::kafka::switch(&admin, &brokers, self).await;
+        }
         if self.force {
             let fenced = admin
                 .takeovers()

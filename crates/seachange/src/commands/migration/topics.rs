@@ -13,7 +13,7 @@ pub struct TopicFlags {
     #[arg(id = "topics", long = "topics")]
     pub enabled: bool,
     /// Do not copy this topic; can be repeated
-    #[arg(long = "exclude-topic", value_name = "TOPIC", requires = "topics")]
+    #[arg(long = "exclude-topic", value_name = "TOPIC")]
     pub excluded_topics: Vec<String>,
 }
 

@@ -50,6 +50,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(crate::kafka::use_level_3(cluster)),
     },
     Step {
+        name: "kafka-import",
+        features: &[Feature::KafkaImports],
+        run: |cluster| Box::pin(import_kafka(cluster)),
+    },
+    Step {
         name: "archive",
         features: &[Feature::UniqueValues, Feature::VersionArchive],
         run: |cluster| Box::pin(archive(cluster)),
@@ -167,6 +172,26 @@ async fn upgrade(cluster: &mut LocalCluster) {
         cluster,
         &["app", "upgrade", "ledger", &package, "--finalize"],
     );
+}
+
+async fn import_kafka(cluster: &mut LocalCluster) {
+    let source = start_cluster(
+        program(),
+        1,
+        &["--kafka", "127.0.0.1:0"],
+        &environment::real::environment(),
+    )
+    .await;
+    crate::kafka::backfill(&source, "imported").await;
+    let from = format!("--from=kafka://{}", source.nodes()[0].kafka().unwrap());
+    ok(
+        program(),
+        cluster,
+        &["migrate", "start", &from, "--include-topic=imported"],
+    );
+    ok(program(), cluster, &["migrate", "switch", &from]);
+    ok(program(), cluster, &["migrate", "finalize"]);
+    source.stop().await;
 }
 
 async fn archive(cluster: &mut LocalCluster) {

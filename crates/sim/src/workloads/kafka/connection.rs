@@ -65,11 +65,11 @@ impl Connection {
         Connection::to(context, &found.endpoint).await
     }
 
-    async fn to(context: &Context, endpoint: &Endpoint) -> anyhow::Result<Connection> {
+    pub async fn to(context: &Context, endpoint: &Endpoint) -> anyhow::Result<Connection> {
         Connection::open(context, &format!("{}:{}", endpoint.host, endpoint.port)).await
     }
 
-    async fn open(context: &Context, address: &str) -> anyhow::Result<Connection> {
+    pub async fn open(context: &Context, address: &str) -> anyhow::Result<Connection> {
         let environment = &context.environment;
         let connected = timeout(environment, TIMEOUT, environment.network.connect(address)).await;
         let connected = connected.map_err(|_| anyhow!("connecting to {address} timed out"))?;

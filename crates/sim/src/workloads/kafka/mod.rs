@@ -3,6 +3,7 @@
 
 mod connection;
 mod consumer;
+pub(super) mod import;
 mod model;
 mod producer;
 mod transactions;

@@ -3,6 +3,7 @@
 mod details;
 mod import;
 mod journal;
+mod kafka;
 mod lineage;
 mod mapping;
 mod peer;
@@ -20,6 +21,7 @@ pub use details::{
 };
 pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportRow};
 pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, RetainedTable};
+pub use kafka::{KafkaMigrationReport, KafkaMigrationRequest, KafkaMigrationState, KafkaSwitchRequest};
 pub use lineage::{
     ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
     RelatedCluster, ReportedProblem, RevertRecord, RevertRequest, RevertStage,

@@ -76,6 +76,9 @@ pub struct MigrationStatus {
     /// The number of times that the migration has started to scan the source again.
     #[serde(default)]
     pub resynchronizations: u64,
+    /// Present only for the most recent migration from Kafka.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<super::KafkaMigrationState>,
 }
 
 impl MigrationStatus {
@@ -105,6 +108,7 @@ impl MigrationStatus {
             sources: Vec::new(),
             targets: Vec::new(),
             resynchronizations: 0,
+            kafka: None,
         }
     }
 }

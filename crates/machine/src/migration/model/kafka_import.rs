@@ -1,0 +1,254 @@
+//! The state and the entries of a migration from a Kafka cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::topics::Chunk;
+use crate::kafka::{Committed, Topic};
+use crate::{Acl, ChangeId, Holder, Offset, PlanMigration, Right, TimeMs, record, variants};
+
+impl PlanMigration {
+    /// Returns whether the source is read through the Kafka protocol. Its addresses are in [`KafkaSource`].
+    #[must_use]
+    pub fn is_from_kafka(&self) -> bool {
+        self.is_for_topics() && self.from.is_empty()
+    }
+}
+
+/// A Kafka cluster, and the selection of its topics.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct KafkaSource {
+    /// The id that its brokers report.
+    pub cluster: String,
+    pub brokers: Vec<String>,
+    /// Topic names, or prefixes that end in `*`. An empty set includes all topics.
+    pub included: BTreeSet<String>,
+    pub excluded: BTreeSet<String>,
+    pub renamed: BTreeMap<String, String>,
+    pub copies_acls: bool,
+}
+
+record!(KafkaSource {
+    cluster,
+    brokers,
+    included,
+    excluded,
+    renamed,
+    copies_acls
+});
+
+impl KafkaSource {
+    /// Returns the name of a topic's copy, or `None` if the topic is not selected.
+    #[must_use]
+    pub fn target_of<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let matches = |pattern: &String| {
+            pattern
+                .strip_suffix('*')
+                .map_or(pattern == name, |prefix| name.starts_with(prefix))
+        };
+        let is_included = self.included.is_empty() || self.included.iter().any(matches);
+        (is_included && !Topic::is_internal_name(name) && !self.excluded.iter().any(matches))
+            .then(|| self.renamed.get(name).map_or(name, String::as_str))
+    }
+}
+
+/// The state that a migration from Kafka has in addition to its [`crate::Migration`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KafkaImport {
+    pub change: ChangeId,
+    pub source: KafkaSource,
+    /// A counter of the changes to this state, which makes a step that was based on an earlier state a no-op.
+    pub sequence: u64,
+    /// The copies, by their names in this cluster.
+    pub topics: BTreeMap<String, ImportedTopic>,
+    /// The groups whose offsets have been copied.
+    pub groups: BTreeSet<String>,
+    /// The reasons why source topics are not being copied. After the switch, the topics that the source has still written to.
+    pub problems: BTreeMap<String, String>,
+    pub lag_seconds: u64,
+    /// The number of copies that were discarded, because they had missed a tombstone.
+    pub restarts: u64,
+}
+
+record!(KafkaImport {
+    change,
+    source,
+    sequence,
+    topics,
+    groups,
+    problems,
+    lag_seconds,
+    restarts
+});
+
+/// The provenance and progress of one copy.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ImportedTopic {
+    pub source_name: String,
+    /// The source's topic id, or 0 if the source has no ids.
+    pub source_id: u128,
+    /// For each partition, the offset before which a second read of the source has matched the copy.
+    pub verified: Vec<Offset>,
+    /// Whether the initial copy has been verified.
+    pub is_complete: bool,
+    /// The sum of the source's end offsets.
+    pub total: u64,
+}
+
+record!(ImportedTopic {
+    source_name,
+    source_id,
+    verified,
+    is_complete,
+    total
+});
+
+/// The offsets to set or delete, by group.
+pub type GroupOffsets = BTreeMap<String, Vec<Committed>>;
+
+/// An entry of a migration from Kafka.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImportKafka {
+    /// Plans the migration, or changes the selection of the running one.
+    Plan {
+        source: KafkaSource,
+        rate: Option<u64>,
+        deadline: Option<TimeMs>,
+    },
+    Step {
+        change: ChangeId,
+        sequence: u64,
+        step: ImportStep,
+    },
+    Switch {
+        switch: ImportSwitch,
+    },
+}
+
+variants!(ImportKafka {
+    1 Plan { source, rate, deadline },
+    2 Step { change, sequence, step },
+    3 Switch { switch },
+});
+
+impl ImportKafka {
+    pub(crate) fn required_right(&self) -> Right {
+        match self {
+            ImportKafka::Plan { source, .. } if source.copies_acls => Right::Administer,
+            ImportKafka::Switch { switch } if !switch.acls.is_empty() => Right::Administer,
+            ImportKafka::Plan { .. } | ImportKafka::Step { .. } | ImportKafka::Switch { .. } => Right::Operate,
+        }
+    }
+
+    /// Returns the description for the audit stream. The wording is replicated state and must not change.
+    pub(crate) fn detail(&self) -> String {
+        match self {
+            ImportKafka::Plan { source, .. } => {
+                format!("plan from {}", source.brokers.first().map_or("", String::as_str))
+            }
+            ImportKafka::Step { change, .. } => format!("change {change}"),
+            ImportKafka::Switch { switch } => {
+                format!("change {} switch with {} ACLs", switch.change, switch.acls.len())
+            }
+        }
+    }
+}
+
+/// A step of the task that copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImportStep {
+    /// Creates copies, or changes their partition counts and configs.
+    Define {
+        topics: BTreeMap<String, TopicDefinition>,
+    },
+    /// Deletes a copy, so that the topic is copied again.
+    Restart {
+        topic: String,
+    },
+    Append {
+        appends: Vec<ImportAppend>,
+    },
+    Commit {
+        offsets: GroupOffsets,
+    },
+    /// Records the progress of the topics that have changed.
+    Report {
+        topics: BTreeMap<String, ImportedTopic>,
+        problems: BTreeMap<String, String>,
+        lag_seconds: u64,
+        is_ready: bool,
+    },
+}
+
+variants!(ImportStep {
+    1 Define { topics },
+    2 Restart { topic },
+    3 Append { appends },
+    4 Commit { offsets },
+    5 Report { topics, problems, lag_seconds, is_ready },
+});
+
+/// A source topic, with the configs that this cluster accepts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicDefinition {
+    pub source_name: String,
+    pub source_id: u128,
+    pub partitions: u32,
+    pub configs: BTreeMap<String, String>,
+}
+
+record!(TopicDefinition {
+    source_name,
+    source_id,
+    partitions,
+    configs
+});
+
+/// The next records of a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportAppend {
+    pub topic: String,
+    pub partition: u32,
+    pub chunk: Option<Chunk>,
+    /// The source's start offset.
+    pub start: Offset,
+    /// Whether a tombstone may be missing, so that the whole partition must be verified again.
+    pub invalidates: bool,
+}
+
+record!(ImportAppend {
+    topic,
+    partition,
+    chunk,
+    start,
+    invalidates
+});
+
+/// The final state of the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportSwitch {
+    pub change: ChangeId,
+    /// The selection with which the source was read.
+    pub source: KafkaSource,
+    /// The end offsets of the copies to open. Other copies are incomplete, and are deleted.
+    pub ends: BTreeMap<String, Vec<Offset>>,
+    /// The selected topics that stay at the source.
+    pub abandoned: BTreeSet<String>,
+    pub offsets: GroupOffsets,
+    pub acls: Vec<(Holder, Acl)>,
+}
+
+record!(ImportSwitch {
+    change,
+    source,
+    ends,
+    abandoned,
+    offsets,
+    acls
+});
+
+impl KafkaImport {
+    /// Returns the value of [`super::topics::TopicCopy::source_history`] that marks this migration's copies.
+    pub(crate) fn history(&self) -> u64 {
+        !self.change.0
+    }
+}
