@@ -41,7 +41,11 @@ impl Run {
                 calls::RECEIVER
             } else if matches!(
                 workload,
-                Workload::Reverts | Workload::Steps | Workload::Conversions | Workload::KafkaImport
+                Workload::Reverts
+                    | Workload::Steps
+                    | Workload::Conversions
+                    | Workload::KafkaImport
+                    | Workload::KafkaAdmin
             ) {
                 REVERTS_HOST
             } else if workload == Workload::Releases {

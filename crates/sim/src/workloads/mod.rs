@@ -63,11 +63,13 @@ pub enum Workload {
     Conversions,
     /// The Kafka workload, whose topics the second cluster copies through the Kafka protocol.
     KafkaImport,
+    /// Changes of Kafka ACLs and topic defaults.
+    KafkaAdmin,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 14] = [
+    pub const ALL: [Workload; 15] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -82,6 +84,7 @@ impl Workload {
         Workload::Steps,
         Workload::Conversions,
         Workload::KafkaImport,
+        Workload::KafkaAdmin,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -107,7 +110,11 @@ impl Workload {
     pub fn uses_kafka(self) -> bool {
         matches!(
             self,
-            Workload::Kafka | Workload::Migration | Workload::KafkaRecovery | Workload::KafkaImport
+            Workload::Kafka
+                | Workload::Migration
+                | Workload::KafkaRecovery
+                | Workload::KafkaImport
+                | Workload::KafkaAdmin
         )
     }
 
@@ -117,6 +124,7 @@ impl Workload {
             self,
             Workload::Migration
                 | Workload::KafkaImport
+                | Workload::KafkaAdmin
                 | Workload::KafkaRecovery
                 | Workload::Calls
                 | Workload::Reverts
@@ -144,6 +152,7 @@ impl Workload {
             Workload::Steps => "steps",
             Workload::Conversions => "conversions",
             Workload::KafkaImport => "kafka-import",
+            Workload::KafkaAdmin => "kafka-admin",
         }
     }
 
@@ -163,6 +172,7 @@ impl Workload {
             Workload::Releases => Feature::RowChecks,
             Workload::Steps | Workload::Conversions => Feature::Steps,
             Workload::KafkaImport => Feature::KafkaImports,
+            Workload::KafkaAdmin => Feature::Acls,
         }
     }
 
@@ -183,6 +193,7 @@ impl Workload {
             Workload::Steps => releases::steps::run(context).await,
             Workload::Conversions => documents::conversions::run(context).await,
             Workload::KafkaImport => kafka::import::run(context).await,
+            Workload::KafkaAdmin => kafka::admin::run(context).await,
         }
     }
 }

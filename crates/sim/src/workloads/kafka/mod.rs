@@ -1,6 +1,7 @@
 //! Idempotent producers write to a topic and a consumer group reads it, over the Kafka protocol. From level 3 on, a
 //! transactional producer runs beside them.
 
+pub(super) mod admin;
 mod connection;
 mod consumer;
 pub(super) mod import;
