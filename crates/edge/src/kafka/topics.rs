@@ -153,10 +153,14 @@ impl Connection {
         for TopicToDelete { mut name, mut id } in named.chain(request.topics) {
             let deleted = async {
                 let catalog = self.broker.fresh_for_admin().await?;
-                let name = match &mut name {
-                    Some(name) => name,
-                    missing => missing.insert(self.broker.topic_names.name(&catalog, id)?),
-                };
+                let found = name
+                    .clone()
+                    .map_or_else(|| self.broker.topic_names.name(&catalog, id), Ok)?;
+                self.require(
+                    &machine::Action::to_describe(machine::AclResource::Topic, &found),
+                    Code::TOPIC_AUTHORIZATION_FAILED,
+                )?;
+                let name = name.insert(found);
                 let current = id_of_topic(&catalog, name).unwrap_or_default();
                 if id != kafka::Uuid::default() && id != current {
                     return Err(Code::INVALID_REQUEST.with_reason("the topic of that name has another id"));
