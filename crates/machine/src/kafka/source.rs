@@ -147,9 +147,16 @@ impl Catalog {
     /// Returns the plain topic and partition number that `stream` belongs to.
     #[must_use]
     pub fn partition_of(&self, stream: &str) -> Option<(&Topic, u32)> {
-        let id: u64 = stream.split_once('-')?.0.parse().ok()?;
-        let partition = stream.rsplit_once('.')?.1.parse().ok()?;
-        let mut topics = self.topics.values().filter(|topic| topic.id.0 == id);
+        let (id, rest) = stream.split_once('-')?;
+        let (name, partition) = rest.rsplit_once('.')?;
+        let (id, partition): (u64, u32) = (id.parse().ok()?, partition.parse().ok()?);
+        // Only a name that is long or has capitals differs from the one in its streams.
+        let mut topics = self
+            .topics
+            .get(name)
+            .into_iter()
+            .chain(self.topics.values())
+            .filter(|topic| topic.id.0 == id);
         let topic = topics.find(|topic| partition < topic.partitions && topic.stream(partition) == stream)?;
         Some((topic, partition))
     }
