@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use machine::{Event, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId, TimeMs};
+use machine::{Event, EventView, Offset, Row, RowHash, RowSummary, StateError, StateRead, StateTxn, TableId, TimeMs};
 
 use crate::limits::STREAM_BATCH_BYTES;
 use crate::state::State;
@@ -161,6 +161,16 @@ impl StateTxn for EntryTxn<'_> {
             return Ok(self.state.replace_deferring(table, key, row));
         }
         self.state.replace(table, key, row)
+    }
+
+    fn replace_known(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        row: Option<(Row, RowHash)>,
+        before: Option<RowSummary>,
+    ) -> Result<Option<RowHash>, StateError> {
+        Ok(self.state.replace_known(table, key, row, before))
     }
 
     fn emit_batch(&mut self, stream: &str, base: Offset, batch: Bytes) {

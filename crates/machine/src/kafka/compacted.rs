@@ -6,6 +6,7 @@
 
 use super::cleaning::Expiry;
 use super::model::state::Extent;
+use super::newest::{Newest, RecordSummary};
 use super::rows::{Kind, Page, number_in, scan};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic, TransactionRole, aborted};
 use crate::log::codec::Codec;
@@ -89,10 +90,16 @@ impl Extent {
     /// Returns whether the first uncompacted record is old enough to replace earlier records, and precedes every open
     /// transaction.
     pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs, first_open: Option<Offset>) -> bool {
-        let lag = self
-            .topic(catalog)
-            .filter(|topic| catalog.compacts_topic(&topic.name))
-            .and_then(|topic| topic.compaction_lag_ms(catalog));
+        self.dirty.is_some() && self.is_dirty_for(self.compaction_lag_ms(catalog), now, first_open)
+    }
+
+    fn compaction_lag_ms(&self, catalog: &Catalog) -> Option<u64> {
+        self.topic(catalog)
+            .filter(|topic| catalog.compacts_topic(&topic.name))?
+            .compaction_lag_ms(catalog)
+    }
+
+    fn is_dirty_for(&self, lag: Option<u64>, now: TimeMs, first_open: Option<Offset>) -> bool {
         self.dirty.zip(lag).is_some_and(|((offset, appended), lag)| {
             appended.0.saturating_add(lag) <= now.0 && first_open.is_none_or(|first| offset < first)
         })
@@ -160,6 +167,12 @@ fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
 fn newest_key(stream: &str, record: &Record) -> Vec<u8> {
     let digest = Digest::of(record.key.as_deref().unwrap_or_default());
     Kind::Newest.key(&[stream.as_bytes(), &[0], &digest.0])
+}
+
+fn row_of(appended: TimeMs, record: Record, role: TransactionRole) -> Row {
+    let mut row = Vec::with_capacity(bytes_of(&record) as usize + ROW_OVERHEAD_BYTES);
+    Stored::new(appended, record, role).encode(&mut row);
+    Row::system(row)
 }
 
 fn bytes_of(record: &Record) -> u64 {
@@ -269,18 +282,22 @@ impl ApplyContext<'_, '_> {
     }
 
     fn insert(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
-        let bytes = bytes_of(&stored.record);
-        extent.bytes += bytes;
-        let mut row = Vec::with_capacity(bytes as usize + ROW_OVERHEAD_BYTES);
-        Stored::new(stored.appended, stored.record, stored.role).encode(&mut row);
-        self.toggle_in_digest(stream, stored.offset, &row);
-        self.write(&record_key(stream, stored.offset), Some(Row::system(row)))
+        extent.bytes += bytes_of(&stored.record);
+        let (offset, row) = (stored.offset, row_of(stored.appended, stored.record, stored.role));
+        self.toggle_in_digest(stream, offset, &row.document);
+        self.write_known(&record_key(stream, offset), Some(row), None)
     }
 
     /// Compacts one batch of the records before the offset `before` that are old enough.
     pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
-        let is_due = |offset, extent: &Extent| offset < before && extent.needs_compaction(&catalog, now, None);
+        let lag = self
+            .machine
+            .kafka
+            .extents
+            .get(stream)
+            .and_then(|extent| extent.compaction_lag_ms(&catalog));
+        let is_due = |offset, extent: &Extent| offset < before && extent.is_dirty_for(lag, now, None);
         self.compact_while(stream, Page::STEP, is_due).map(drop)
     }
 
@@ -325,13 +342,22 @@ impl ApplyContext<'_, '_> {
                 return Ok(());
             }
             let role = TransactionRole::None;
-            self.insert(stream, extent, CopiedRecord { role, ..stored })?;
+            self.insert(stream, extent, CopiedRecord { role, ..stored.clone() })?;
         }
         if is_visible {
             if let Some(older) = self.get(&key)? {
-                self.remove_row(stream, extent, older)?;
+                self.remove_replaced(stream, extent, older)?;
             }
-            self.put(&key, &offset)?;
+            let summary = self.machine.catalog.has(Feature::RecordSummaries).then(|| {
+                let bytes = bytes_of(&stored.record);
+                RecordSummary::of(
+                    &record_key(stream, offset),
+                    offset,
+                    &row_of(stored.appended, stored.record, TransactionRole::None),
+                    bytes,
+                )
+            });
+            self.put(&key, &Newest { offset, summary })?;
         }
         if expires {
             let topic = extent.topic(&self.machine.catalog);
@@ -388,11 +414,25 @@ impl ApplyContext<'_, '_> {
     fn remove(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<(), StateError> {
         if let Some(record) = self.remove_row(stream, extent, offset)? {
             let newest = newest_key(stream, &record);
-            if self.get(&newest)? == Some(offset) {
+            if self.get::<Newest>(&newest)?.is_some_and(|it| it.offset == offset) {
                 self.delete(&newest)?;
             }
         }
         Ok(())
+    }
+
+    fn remove_replaced(
+        &mut self,
+        stream: &str,
+        extent: &mut Extent,
+        Newest { offset, summary }: Newest,
+    ) -> Result<(), StateError> {
+        let Some(summary) = summary else {
+            return self.remove_row(stream, extent, offset).map(drop);
+        };
+        self.toggle_hash(stream, offset, summary.hash);
+        extent.bytes = extent.bytes.saturating_sub(summary.bytes);
+        self.write_known(&record_key(stream, offset), None, Some(summary.row()))
     }
 
     /// Deletes and returns a record, but leaves the row that refers to its key's newest offset.

@@ -39,10 +39,14 @@ impl ApplyContext<'_, '_> {
     /// Adds a stored record to the digest, or removes it if the digest includes it. The digest is saved with the
     /// extent.
     pub(super) fn toggle_in_digest(&mut self, stream: &str, offset: Offset, row: &[u8]) {
+        self.toggle_hash(stream, offset, xxh3_128_with_seed(row, offset.0));
+    }
+
+    pub(super) fn toggle_hash(&mut self, stream: &str, offset: Offset, hash: u128) {
         if let Some(digest) = self.machine.kafka.digests.get_mut(stream)
             && digest.backfill_from.is_none_or(|from| offset < from)
         {
-            digest.hash ^= xxh3_128_with_seed(row, offset.0);
+            digest.hash ^= hash;
         }
     }
 

@@ -15,6 +15,7 @@ mod digests;
 mod groups;
 mod level_limits;
 pub(crate) mod model;
+mod newest;
 mod permissions;
 mod produce;
 mod producers;

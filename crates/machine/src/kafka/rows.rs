@@ -11,7 +11,7 @@ use super::model::transaction::Transaction;
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Row, SharedMap, StateError, StateRead, TableId, limits};
+use crate::{Row, RowHash, RowSummary, SharedMap, StateError, StateRead, TableId, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
@@ -171,6 +171,23 @@ impl ApplyContext<'_, '_> {
 
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), StateError> {
         self.write(key, None)
+    }
+
+    /// Like [`ApplyContext::write`], without reading the previous row.
+    pub(super) fn write_known(
+        &mut self,
+        key: &[u8],
+        row: Option<Row>,
+        before: Option<RowSummary>,
+    ) -> Result<(), StateError> {
+        let (digest, added) = (
+            &mut self.machine.position.digest,
+            row.as_ref().map(|row| RowHash::of(KAFKA_TABLE, key, row)),
+        );
+        let removed = self.world.txn.replace_known(KAFKA_TABLE, key, row.zip(added), before)?;
+        added.into_iter().for_each(|hash| digest.add(hash));
+        removed.into_iter().for_each(|hash| digest.remove(hash));
+        Ok(())
     }
 
     pub(super) fn write(&mut self, key: &[u8], row: Option<Row>) -> Result<(), StateError> {

@@ -29,6 +29,10 @@ impl RowHash {
         RowHash(hash(table, key, row).to_ne_bytes())
     }
 
+    pub(crate) fn from_number(number: u128) -> RowHash {
+        RowHash(number.to_ne_bytes())
+    }
+
     /// Returns the hash as the number that is added to the digest.
     #[must_use]
     pub fn number(self) -> u128 {

@@ -29,6 +29,6 @@ pub use overview::{
 pub use reads::{ClientStatePage, Consistency, ExpectedLayout, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
-pub use state::{Event, EventView, StateError, StateRead, StateTxn};
+pub use state::{Event, EventView, RowSummary, StateError, StateRead, StateTxn};
 pub use streams::{BatchPage, ChangePage, ChangesFrom, ChangesRequest, EventPage, StreamStatus, Streams, TableChange};
 pub use topics::{Fetched, Prefetch, Topics};

@@ -71,6 +71,25 @@ pub trait StateTxn: StateRead {
         }
         Ok(before.map(|before| RowHash::of(table, key, &before)))
     }
+
+    /// Like [`StateTxn::replace`], for a caller that knows the previous row, so that it need not be read.
+    ///
+    /// # Errors
+    /// Fails if the previous row is read anyway, and that fails.
+    fn replace_known(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        row: Option<(Row, RowHash)>,
+        before: Option<RowSummary>,
+    ) -> Result<Option<RowHash>, StateError> {
+        let found = self.replace(table, key, row)?;
+        debug_assert!(
+            found.is_none_or(|hash| Some(hash) == before.map(|it| it.hash)),
+            "the previous row is the known one"
+        );
+        Ok(found)
+    }
     /// Appends an event to a stream, after the events of all earlier entries.
     fn emit(&mut self, stream: &str, event: crate::EventView<'_>);
     /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default
@@ -134,4 +153,12 @@ impl EventView<'_> {
             version: self.version,
         }
     }
+}
+
+/// The facts about a row that the digest and the state's size depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RowSummary {
+    pub hash: RowHash,
+    pub shape: crate::Shape,
+    pub document_bytes: u64,
 }

@@ -29,7 +29,7 @@ mod writeback;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use machine::{Row, RowHash, StateError, StateRead, TableId};
+use machine::{Row, RowHash, RowSummary, StateError, StateRead, TableId};
 use parking_lot::Mutex;
 
 use self::fjall::FjallBackend;
@@ -171,7 +171,23 @@ impl State {
         key: &[u8],
         row: Option<(Row, RowHash)>,
     ) -> Result<Option<RowHash>, StateError> {
-        self.set(table, key, row, |backend, _| Ok(backend.get(table, key)?))
+        self.set(table, key, row, |backend, _| {
+            Ok(footprint(table, key, backend.get(table, key)?))
+        })
+    }
+
+    /// Like [`State::replace`], but relies on `before` instead of reading the previous row from the backend.
+    pub fn replace_known(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        row: Option<(Row, RowHash)>,
+        before: Option<RowSummary>,
+    ) -> Option<RowHash> {
+        let known = before.map(|it| (it.hash, Size::of_parts(table, key, it.shape, it.document_bytes)));
+        let Ok(found) = self.set(table, key, row, |_, _| Ok::<_, Infallible>(known));
+        debug_assert_eq!(found, before.map(|it| it.hash), "the previous row is the known one");
+        found
     }
 
     /// Like [`State::replace`], but returns `None` instead of reading the previous row from the backend. Its hash is then part of
@@ -199,7 +215,7 @@ impl State {
         table: TableId,
         key: &[u8],
         row: Option<Hashed>,
-        below: impl FnOnce(&dyn Backend, &mut DeferredReads) -> Result<Option<Row>, E>,
+        below: impl FnOnce(&dyn Backend, &mut DeferredReads) -> Result<Option<(RowHash, Size)>, E>,
     ) -> Result<Option<RowHash>, E> {
         let mut added = Size::default();
         if let Some((row, _)) = &row {
@@ -209,11 +225,10 @@ impl State {
         let full_key = HashedKey::new(table, key);
         let before = self.rows.replace(&full_key, row, || {
             // A cached value would otherwise be returned after the new row is evicted from memory.
-            let before = self
-                .cache
-                .take(&full_key)
-                .map_or_else(|| below(&*self.backend, &mut self.deferred), Ok)?;
-            Ok(before.map(|before| (RowHash::of(table, key, &before), Size::of(table, key, &before))))
+            match self.cache.take(&full_key) {
+                Some(cached) => Ok(footprint(table, key, cached)),
+                None => below(&*self.backend, &mut self.deferred),
+            }
         })?;
         let (hash, removed) = before.unzip();
         self.growth = self.growth + added - removed.unwrap_or_default();
@@ -285,6 +300,10 @@ impl State {
         let spare = self.spare.clone();
         Retired { rows, spare }
     }
+}
+
+fn footprint(table: TableId, key: &[u8], row: Option<Row>) -> Option<(RowHash, Size)> {
+    row.map(|row| (RowHash::of(table, key, &row), Size::of(table, key, &row)))
 }
 
 impl Drop for State {

@@ -16,12 +16,16 @@ impl Size {
     /// Returns the size of one row. Node-local rows do not count.
     #[must_use]
     pub fn of(table: TableId, key: &[u8], row: &Row) -> Size {
+        Size::of_parts(table, key, row.shape, row.document.len() as u64)
+    }
+
+    pub(super) fn of_parts(table: TableId, key: &[u8], shape: machine::Shape, document: u64) -> Size {
         if table == NODE_TABLE {
             return Size::default();
         }
         let varint = |number: u64| u64::from((number | 1).ilog2() / 7 + 1);
-        let (key, document) = (key.len() as u64, row.document.len() as u64);
-        let lengths = varint(table.0.into()) + varint(row.shape.0.into()) + varint(key) + varint(document);
+        let key = key.len() as u64;
+        let lengths = varint(table.0.into()) + varint(shape.0.into()) + varint(key) + varint(document);
         Size {
             rows: 1,
             bytes: lengths + key + document,

@@ -178,6 +178,8 @@ features! {
     TopicDefaults 4 "the defaults of topic configs cannot be changed";
     /// Topics can be migrated from a Kafka cluster.
     KafkaImports 4 "topics cannot be migrated from a Kafka cluster";
+    /// A compacted topic stores the size and hashes of each key's newest record.
+    RecordSummaries 4 "the compaction of a topic reads each record that it deletes";
 }
 
 #[cfg(test)]

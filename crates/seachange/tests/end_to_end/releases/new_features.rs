@@ -51,7 +51,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "kafka-import",
-        features: &[Feature::KafkaImports],
+        features: &[Feature::KafkaImports, Feature::RecordSummaries],
         run: |cluster| Box::pin(import_kafka(cluster)),
     },
     Step {
@@ -182,6 +182,17 @@ async fn import_kafka(cluster: &mut LocalCluster) {
         &environment::real::environment(),
     )
     .await;
+    ok(
+        program(),
+        &source,
+        &[
+            "topic",
+            "create",
+            "imported",
+            "--config=cleanup.policy=compact",
+            "--config=min.compaction.lag.ms=0",
+        ],
+    );
     crate::kafka::backfill(&source, "imported").await;
     let from = format!("--from=kafka://{}", source.nodes()[0].kafka().unwrap());
     ok(

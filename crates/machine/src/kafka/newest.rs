@@ -1,0 +1,65 @@
+//! The row that refers to a key's newest compacted record.
+
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use crate::log::codec::{Codec, Error, Reader};
+use crate::state::system::KAFKA_TABLE;
+use crate::{Offset, Row, RowHash, RowSummary, Shape, record};
+
+pub(super) struct Newest {
+    pub offset: Offset,
+    /// Absent below level 4.
+    pub summary: Option<RecordSummary>,
+}
+
+/// The facts with which compaction deletes a record without reading it. A compacted record never changes.
+pub(super) struct RecordSummary {
+    row_hash: u128,
+    shape: Shape,
+    row_bytes: u64,
+    /// The record's part of its partition's digest and size.
+    pub hash: u128,
+    pub bytes: u64,
+}
+
+record!(RecordSummary {
+    row_hash,
+    shape,
+    row_bytes,
+    hash,
+    bytes
+});
+
+impl RecordSummary {
+    pub fn of(key: &[u8], offset: Offset, row: &Row, bytes: u64) -> RecordSummary {
+        RecordSummary {
+            row_hash: RowHash::of(KAFKA_TABLE, key, row).number(),
+            shape: row.shape,
+            row_bytes: row.document.len() as u64,
+            hash: xxh3_128_with_seed(&row.document, offset.0),
+            bytes,
+        }
+    }
+
+    pub fn row(&self) -> RowSummary {
+        RowSummary {
+            hash: RowHash::from_number(self.row_hash),
+            shape: self.shape,
+            document_bytes: self.row_bytes,
+        }
+    }
+}
+
+impl Codec for Newest {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.reserve(size_of::<RecordSummary>());
+        self.offset.encode(out);
+        self.summary.iter().for_each(|summary| summary.encode(out));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let offset = Offset::decode(reader)?;
+        let summary = (reader.left() > 0).then(|| RecordSummary::decode(reader)).transpose()?;
+        Ok(Newest { offset, summary })
+    }
+}
