@@ -1,13 +1,16 @@
 """Measures the Kafka port, transactions and tiered storage, and prints the results as Markdown tables."""
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import astuple
+from functools import partial
 from pathlib import Path
 from statistics import median
 
+import idle
 import storage
 import throughput
+import topics
 from load import Rate
 
 
@@ -73,8 +76,32 @@ def restart(options: argparse.Namespace) -> None:
     print_table("Time from the start of a node until it serves the last record", columns, rows)
 
 
+def repeated(options: argparse.Namespace, measure: Callable[[], list[float]]) -> list[float]:
+    return [round(median(values), 1) for values in zip(*(measure() for _ in range(options.rounds)), strict=True)]
+
+
+def idle_state(options: argparse.Namespace) -> None:
+    rows = []
+    for case, (_, operation, few, many) in idle.CASES.items():
+        low, high = repeated(options, partial(idle.measure, options.seachange, options.place, options.seconds, case))
+        rows.append([case, f"{few:,} to {many:,}", operation.__name__, low, high, f"{high / low:.2f}"])
+    print_table("CPU µs per operation", ["Idle state", "Count", "Operation", "With few", "With many", "Ratio"], rows)
+
+
+def compacted(options: argparse.Namespace) -> None:
+    binaries = {"Current": options.seachange} | ({"Baseline": options.baseline} if options.baseline else {})
+    rows = [[name, *repeated(options, partial(topics.compacted, it, options.place))] for name, it in binaries.items()]
+    print_table("CPU µs per record of a compacted topic", ["Binary", "Produce", "Fetch", "Compact"], rows)
+
+
+def migration(options: argparse.Namespace) -> None:
+    row = repeated(options, partial(topics.migration, options.seachange, options.place))
+    print_table("Migration from a Kafka port", ["Copied and verified, MB/s", "Peak memory, MiB", "Switch, s"], [row])
+
+
 def main() -> None:
     works = {"produce": produce, "transactions": transactions, "catch-up": catch_up, "restart": restart}
+    works |= {"idle": idle_state, "compacted": compacted, "migration": migration}
 
     def path(text: str) -> Path:
         return Path(text).resolve()
@@ -83,7 +110,7 @@ def main() -> None:
     parser.add_argument("--seachange", type=path, required=True, help="the Seachange binary")
     parser.add_argument("--nats", type=path, required=True, help="the NATS server binary")
     parser.add_argument("--place", type=path, required=True, help="a directory on the disk to be measured")
-    parser.add_argument("--baseline", type=path, help="an earlier release, for the produce and restart benchmarks")
+    parser.add_argument("--baseline", type=path, help="an earlier release, for produce, restart and compacted")
     parser.add_argument("--works", nargs="+", choices=works, default=list(works), help="the benchmarks to run")
     parser.add_argument("--rounds", type=int, default=3, help="the tables show the medians of this many rounds")
     parser.add_argument("--seconds", type=int, default=3, help="the duration of each throughput measurement")

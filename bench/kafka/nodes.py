@@ -1,6 +1,7 @@
 """A Seachange cluster on loopback."""
 
 import json
+import os
 import subprocess
 import urllib.request
 from collections.abc import Iterator, Sequence
@@ -51,9 +52,13 @@ class Node:
         with direct.open(f"http://{self.addresses['http']}/v1/status") as response:
             return json.load(response)
 
-    def resident_bytes(self) -> int:
+    def cpu_seconds(self) -> float:
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def resident_bytes(self, field: str = "VmRSS:") -> int:
         status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(status.partition("VmRSS:")[2].split()[0]) * 1024
+        return int(status.partition(field)[2].split()[0]) * 1024
 
 
 @contextmanager

@@ -8,12 +8,12 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 
-def until(what: str, condition: Callable[[], object], seconds: float = 600) -> None:
+def until(what: str, condition: Callable[[], object], seconds: float = 600, interval: float = 0.005) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"timed out after {seconds} s while waiting for {what}")
-        time.sleep(0.005)
+        time.sleep(interval)
 
 
 def free_ports(count: int) -> list[int]:

@@ -71,6 +71,7 @@ usage: cargo xtask TASK
                 (--summary: only four write loads, with their ratios)
                 (kafka: measure the Kafka port, transactions, tiered storage and restarts instead)
   growth        measure scaling, stream reads, failover, tail latency, background work and network delay (--only NAMES)
+                growth idle measures the cost of idle groups, partitions, consumers, tokens, roles and watchers
                 peers and growth measure a release build or the binary in SEACHANGE, beside the latest release
                 (--baseline BINARY: beside that binary instead; --no-baseline: alone)
   reverts       measure the cost of lossless reverts beside the latest release (--help lists the flags)";
