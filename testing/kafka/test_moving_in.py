@@ -153,7 +153,7 @@ class AnySource(Case):
             if end:
                 end(60)
         self.migrate("start")
-        self.assertIn("transaction is open", str(self.migrate("switch", "--accept=*", code=1)))
+        self.assertIn("transaction is open", str(self.migrate("switch", "--accept=*", "--timeout=10", code=1)))
         producer.abort_transaction(60)
         self.switch()
         for topic in plain:
@@ -216,6 +216,7 @@ class AnySource(Case):
         self.migrate("switch")
         self.assertEqual(contents(self.target.addresses(), "renamed"), contents(self.brokers, self.topic))
         self.produce([4])
+        self.assertEqual(self.target.attempt("migrate", "finalize").returncode, 1)
         self.await_problem("from offset 3")
         self.produce([5], later := self.create("-later"))
         until("the new topic", lambda: later in self.status()["kafka"]["problems"], interval=0.2)
@@ -227,7 +228,13 @@ class AnySource(Case):
 
 class SeachangeSource(Case):
     def test_replaced_records_are_reported(self):
-        self.produce(range(7), self.create())
+        self.replace_records({}, range(10, 24))
+
+    def test_compaction_hides_no_replaced_records(self):
+        self.replace_records(COMPACTED, [10, 11, 12, *range(7), *range(7)])
+
+    def replace_records(self, config, numbers):
+        self.produce(range(7), self.create(config=config))
         data = self.source.directory / "a"
         self.source.stop("a")
         older = shutil.copytree(data, data.with_name("older"))
@@ -239,7 +246,8 @@ class SeachangeSource(Case):
         shutil.rmtree(data)
         older.rename(data)
         self.source.start("a")
-        self.produce(range(10, 24))
+        self.produce(numbers)
+        until("the compaction", lambda: not config or len(contents(self.brokers, self.topic)[0][1]) == 10)
         self.target.start("a")
         self.await_problem("truncated")
         self.target.run("topic", "delete", self.topic)

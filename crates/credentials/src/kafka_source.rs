@@ -77,7 +77,9 @@ impl KafkaSources {
             .iter()
             .find(|broker| !listed.clone().any(|it| it.eq_ignore_ascii_case(broker)))
         {
-            return Err(format!("bootstrap.servers does not list {other}"));
+            return Err(format!(
+                "bootstrap.servers does not list {other}: separate the addresses with commas, without quotation marks"
+            ));
         }
         let protocol = get("security.protocol")?.to_ascii_uppercase();
         let file = |name| Some(path.parent()?.join(get(name).ok()?));

@@ -23,7 +23,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn plan_kafka_migration(&self, request: &KafkaMigrationRequest) -> Result<Planned, Error> {
-        self.http.post_idempotent("/v1/kafka-migrations", request).await
+        self.http.post_json("/v1/kafka-migrations", request).await
     }
 
     /// Reports what a migration from a Kafka cluster would copy.
@@ -34,7 +34,7 @@ impl Admin {
         &self,
         request: &KafkaMigrationRequest,
     ) -> Result<KafkaMigrationReport, Error> {
-        self.http.post_idempotent("/v1/kafka-migrations/dry-run", request).await
+        self.http.post_json("/v1/kafka-migrations/dry-run", request).await
     }
 
     /// Opens the topics of a migration from Kafka to producers.
@@ -47,7 +47,7 @@ impl Admin {
         request: &KafkaSwitchRequest,
     ) -> Result<KafkaMigrationReport, Error> {
         self.http
-            .post_idempotent(&format!("/v1/kafka-migrations/{id}/switch"), request)
+            .post_json(&format!("/v1/kafka-migrations/{id}/switch"), request)
             .await
     }
 
@@ -61,7 +61,7 @@ impl Admin {
         request: &KafkaSwitchRequest,
     ) -> Result<KafkaMigrationReport, Error> {
         self.http
-            .post_idempotent(&format!("/v1/kafka-migrations/{id}/switch/dry-run"), request)
+            .post_json(&format!("/v1/kafka-migrations/{id}/switch/dry-run"), request)
             .await
     }
 

@@ -29,7 +29,11 @@ pub(crate) fn of(index: Index, catalog: &Catalog, id: ChangeId) -> Option<Migrat
         let kafka = status.kafka.insert(Default::default());
         (kafka.brokers, kafka.problems) = (import.source.brokers.clone(), import.problems.clone());
         (kafka.topics, kafka.lag_seconds) = (import.topics.len() as u64, import.lag_seconds);
-        kafka.verified_topics = import.topics.values().filter(|topic| topic.is_complete).count() as u64;
+        kafka.verified_topics = import
+            .topics
+            .values()
+            .filter(|it| it.is_complete && !import.problems.contains_key(&it.source_name))
+            .count() as u64;
         status.resynchronizations = import.restarts;
     }
     if let Some(replication) = catalog.replications.get(&id) {

@@ -102,7 +102,7 @@ pub(crate) fn check_finalization(catalog: &Catalog, request: &ChangeStep) -> Res
     Err(refused(
         "step_refused",
         format!(
-            "{cause}: see `seachange migrate show`. To finalize anyway, give a reason, or use `seachange migrate finalize --force`"
+            "{cause}: see `seachange migrate show`. To finalize anyway, use `seachange migrate finalize --force`, or send a `reason`"
         ),
     ))
 }

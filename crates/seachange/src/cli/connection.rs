@@ -315,7 +315,9 @@ pub fn explain(error: client::Error) -> CliError {
             "`seachange stream list` shows the first offset of each stream, and tail starts there if you omit \
                  --from. To resume a consumer, run: seachange consumer reset STREAM NAME --to start"
         }
-        (_, Code::UnknownConsumer) => "`seachange consumer list` shows the existing consumers.",
+        (_, Code::UnknownConsumer) => {
+            "`seachange consumer list` shows the existing consumers, and `group list` the Kafka groups."
+        }
         (_, Code::UnknownChange) => "`seachange change list` shows the existing changes.",
         (_, Code::NotFound) => {
             "Nodes of an earlier release do not support all commands. Specify a newer node with --at, and \

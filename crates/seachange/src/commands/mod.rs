@@ -138,7 +138,7 @@ pub enum Command {
     /// Create, list, change and delete Kafka topics
     #[command(subcommand, after_help = "Example:\n  seachange topic list")]
     Topic(topic::Command),
-    /// Show Kafka consumer groups, with their members and lag
+    /// Show, reset and delete Kafka consumer groups
     #[command(subcommand, after_help = "Example:\n  seachange group list")]
     Group(group::Command),
     /// Show the named consumers of streams, and change their offsets

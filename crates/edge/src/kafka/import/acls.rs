@@ -54,7 +54,10 @@ pub(super) async fn read(
             .err()
             .map(|error| ("acls".to_owned(), format!("they cannot be read: {error}"))),
     );
-    let accepted = select(&all, catalog.topic_names(), report);
+    // The switch deletes the copies that it does not open.
+    let mut own = catalog.topic_names();
+    own.retain(|name| catalog.maintained_copy(name).is_none());
+    let accepted = select(&all, own, report);
     if let Err(reason) = catalog.cluster.access.with_acls(accepted.clone()) {
         report.losses.insert("acls".to_owned(), reason);
         return Vec::new();

@@ -12,7 +12,8 @@ use machine::kafka::Code;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const RESPONSE_BYTES_MAX: u32 = 64 << 20;
-const PROTOCOL_HINT: &str = "If the listener requires TLS or SASL, configure that in each node's --kafka-source-file";
+const PROTOCOL_HINT: &str =
+    "If the listener requires TLS, a client certificate or SASL, configure that in each node's --kafka-source-file";
 
 /// The only requests that can be sent to the source, with the versions whose fields the callers set. None of them writes.
 const READS: [(i16, RangeInclusive<i16>); 13] = [

@@ -191,7 +191,7 @@ impl Copies {
             let result = match compared {
                 Ok(next) if next == from && place > 0 => continue,
                 Ok(next) if next == from => Err(incomplete(from)),
-                compared => compared.map(|next| partition.record_comparison(next)),
+                compared => compared.and_then(|next| partition.record_comparison(next, now)),
             };
             partition.turns[Work::Verify as usize] = self.turn;
             partition.record(Work::Verify, result, now);
@@ -230,6 +230,18 @@ async fn compare(
     let mut page = api.workers.run(decode).await.map_err(Failure::Permanent)?;
     let (ours, next) = read_rows(topics, &partition.stream, from, page.next.min(partition.local.end)).await?;
     page.records.retain(|(offset, _)| *offset < next);
+    let first = |records: &[(Offset, Record)]| {
+        records
+            .first()
+            .map(|(offset, _)| *offset)
+            .filter(|it| *it < partition.compared)
+    };
+    if first(&ours).is_some()
+        && first(&page.records).is_none()
+        && partition.record_lost_anchor(api.environment.clock.now())
+    {
+        return Ok(partition.compared);
+    }
     let last = ours.last().map(|(offset, _)| *offset);
     partition
         .unmatched

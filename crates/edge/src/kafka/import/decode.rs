@@ -107,9 +107,7 @@ fn batches(mut fetched: FetchedPartition, at: Position, budget: &mut Budget) -> 
     while let Some(batch) = FetchedBatch::take(&mut fetched.batches)? {
         let offsets = batch.offsets();
         if offsets.start > next || !batch.is_dense() {
-            return Err(format!(
-                "it is not compacted, but offsets are missing near {next}. Use --exclude-topic"
-            ));
+            return Err(format!("it is not compacted, but offsets are missing near {next}"));
         }
         // DeleteRecords can move the start into a batch, which is copied whole.
         if offsets.start < base.map_or(at.end, |_| next) {

@@ -67,6 +67,12 @@ impl Inventory {
                     .extend(added.err().map(|reason| (name.clone(), reason)));
             }
         }
+        for name in planned.renamed.keys().filter(|name| !is_selected(name)) {
+            inventory
+                .report
+                .warnings
+                .insert(format!("topic:{name}"), "it is renamed, but not selected".to_owned());
+        }
         let named = planned
             .included
             .iter()

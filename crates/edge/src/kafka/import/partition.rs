@@ -16,6 +16,9 @@ use super::verify::Unmatched;
 /// The time after which an error that a leader change could explain is reported.
 pub(super) const TRANSIENT_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// The shortest time in which a source could truncate a partition, write it again and compact it.
+const UNOBSERVED_TIME_MIN: Duration = Duration::from_secs(3);
+
 /// The kinds of request to the source. Each has its own last error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Work {
@@ -64,6 +67,11 @@ pub(super) struct Partition {
     is_anchored: bool,
     /// Whether that offset's batch filled the last response, so that the next comparison must start after it.
     skips_anchor: bool,
+    compared_at: Option<Instant>,
+    /// Whether a lost anchor has restarted the running verification, whose own anchors may be lost too.
+    is_restarted: bool,
+    /// Whether a lag can explain a key that differs. Otherwise, the source has lost records.
+    pub has_lagged: bool,
     faults: [Option<Fault>; 3],
     /// The number of the request that last served each kind of work.
     pub turns: [u64; 3],
@@ -105,7 +113,10 @@ impl Partition {
                 remote.start.0 - 1
             )));
         }
-        self.goal.get_or_insert(remote.stable);
+        if self.goal.is_none() {
+            // An earlier leader may have restarted the verification.
+            (self.goal, self.has_lagged) = (Some(remote.stable), self.verified < end);
+        }
         self.current_at = self
             .pending
             .take_if(|(_, stable)| *stable <= end)
@@ -171,6 +182,7 @@ impl Partition {
 
     pub fn append(&mut self, chunk: Option<Chunk>, invalidates: bool) -> ImportAppend {
         if invalidates {
+            self.has_lagged = true;
             self.restart_verification(self.local.start);
         }
         ImportAppend {
@@ -182,12 +194,32 @@ impl Partition {
         }
     }
 
-    pub fn record_comparison(&mut self, next: Offset) {
+    /// Starts the verification again if the source may have replaced verified records, and then compacted the anchor.
+    /// Returns whether it did.
+    pub fn record_lost_anchor(&mut self, now: Instant) -> bool {
+        let is_uncertain = self.compared < self.local.end
+            && self.compared_at.is_none_or(|time| now - time >= UNOBSERVED_TIME_MIN)
+            && !self.is_restarted;
+        if is_uncertain {
+            self.restart_verification(self.local.start);
+            self.is_restarted = true;
+        }
+        is_uncertain
+    }
+
+    pub fn record_comparison(&mut self, next: Offset, now: Instant) -> Result<(), Failure> {
+        self.compared_at = Some(now);
+        self.is_restarted &= next < self.local.end;
         self.skips_anchor = next <= self.compared && self.compared < self.local.end;
         (self.compared, self.is_anchored) = (self.compared.max(next), true);
         if self.unmatched.is_empty() {
             self.verified = self.compared;
         }
+        if !self.has_lagged && self.unmatched.is_stale(self.compared) {
+            return Err(Failure::Permanent(DIVERGED.to_owned()));
+        }
+        self.has_lagged &= !self.is_verified();
+        Ok(())
     }
 
     pub fn record(&mut self, work: Work, result: Result<(), Failure>, now: Instant) {
@@ -224,7 +256,7 @@ impl Partition {
                 (now - fault.since >= TRANSIENT_TIME_MAX).then(|| format!("partition {number}: {reason}"))
             }
             Failure::Permanent(reason) => Some(format!(
-                "partition {number}: {reason}. To copy it again, run `seachange topic delete {name}`"
+                "partition {number}: {reason}. Exclude it, or start over with `seachange topic delete {name}`"
             )),
         })
     }

@@ -9,8 +9,8 @@ use machine::migration::kafka_import::STALE;
 use machine::migration::model::kafka_import::{ImportKafka, ImportSwitch, KafkaSource};
 use machine::{Action, Body, Catalog, Feature, Right, Stage, TimeMs};
 
-use super::assessment;
 use super::source::Source;
+use super::{assessment, late_records};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::error_sets::{WRITE, problems};
@@ -161,7 +161,8 @@ pub(crate) async fn switch(
 
 /// Dry-run a switch from Kafka
 ///
-/// Lists the conditions that the switch would wait for, and the losses that it would have to accept.
+/// Lists the conditions that the switch would wait for, and the losses that it would have to accept. After the switch,
+/// the losses are the records that the source has received since then. Check them before you finalize.
 #[utoipa::path(
     post, path = "/v1/kafka-migrations/{migration}/switch/dry-run", tag = "migrations", operation_id = "dry_run_kafka_switch",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
@@ -202,6 +203,17 @@ async fn assess(
             .iter()
             .map(|(name, it)| (it.source_name.clone(), name.clone()))
             .collect();
+        let (late, result) = match Box::pin(Source::open(api, &import.source)).await {
+            Ok(mut source) => Box::pin(late_records::find(&mut source, import)).await,
+            Err(error) => (import.problems.clone(), Err(error)),
+        };
+        report.losses = late
+            .into_iter()
+            .map(|(topic, what)| (format!("topic:{topic}"), what))
+            .collect();
+        report
+            .blockers
+            .extend(result.err().map(|error| ("source".to_owned(), error)));
         return Ok((report, None));
     }
     let (mut report, switch) = Box::pin(assessment::of_switch(api, &catalog, import))

@@ -12,10 +12,10 @@ use machine::{Body, Catalog, ControlMigration, Decision, Migration, Stage, limit
 use tracing::warn;
 
 use super::copies::Copies;
-use super::groups;
 use super::inventory::Inventory;
 use super::partition::{Partition, TRANSIENT_TIME_MAX};
 use super::source::Source;
+use super::{groups, late_records};
 use crate::kafka::Broker;
 use crate::service::Api;
 
@@ -241,7 +241,7 @@ impl Copier {
             .copies
             .partitions
             .values()
-            .find(|it| it.unmatched.is_stale(it.compared))
+            .find(|it| it.has_lagged && it.unmatched.is_stale(it.compared))
         {
             warn!(
                 topic = stale.topic.0,
@@ -343,53 +343,9 @@ impl Copier {
         }
         let source = &mut self.copies.source;
         source.refresh().await?;
-        let (mut ends, mut keys, mut result) = (BTreeMap::new(), Vec::new(), Ok(None));
-        for copy in import.topics.values() {
-            match source
-                .topics
-                .get(&copy.source_name)
-                .map(|topic| u128::from_be_bytes(topic.id.0))
-            {
-                Some(id) if id == copy.source_id || id.min(copy.source_id) == 0 => {
-                    ends.insert(&copy.source_name, &copy.verified);
-                }
-                // All records of a recreated topic are new.
-                Some(_) => {}
-                None => result = Err(format!("the source no longer lists topic {}", copy.source_name)),
-            }
-        }
-        for (name, topic) in source
-            .topics
-            .iter()
-            .filter(|(name, _)| import.source.target_of(name).is_some())
-        {
-            keys.extend(topic.partitions.iter().map(|it| (name.clone(), it.partition)));
-        }
-        let mut late = BTreeMap::<_, Vec<_>>::new();
-        for ((topic, number), bounds) in source.bounds(keys).await {
-            let end = ends
-                .get(&topic)
-                .and_then(|ends| ends.get(number as usize))
-                .copied()
-                .unwrap_or_default();
-            match bounds {
-                Ok(bounds) if bounds.end > end => late
-                    .entry(topic)
-                    .or_default()
-                    .push(format!("{number} from offset {end}")),
-                Ok(_) => {}
-                Err(error) => result = Err(format!("topic {topic}: {error}")),
-            }
-        }
-        let mut problems = import.problems.clone();
-        problems.extend(late.into_iter().map(|(topic, found)| {
-            (
-                topic,
-                format!("the source has later records in partition {}", found.join(", ")),
-            )
-        }));
+        let (problems, result) = late_records::find(source, import).await;
         if problems == import.problems {
-            return result;
+            return result.map(|()| None);
         }
         self.due.report = self.now() + REPORT_INTERVAL;
         Ok(Some(ImportStep::Report {
