@@ -93,7 +93,7 @@ CASES: dict[str, tuple[Operation, Operation, int, int]] = {
     "Waiting Kafka consumers": (Client.fetcher, Client.produce, 20, 200),
     "Tokens": (Client.token, Client.command, 100, 1000),
     "Roles": (Client.role, Client.command, 100, 1000),
-    "Stream consumers": (Client.consumer, Client.consumer, 100, 1000),
+    "Stream consumers": (Client.consumer, Client.consumer, 90, 900),
     "Applications": (Client.application, Client.command, 10, 100),
     "Watchers": (Client.watcher, Client.command, 20, 200),
 }

@@ -75,12 +75,11 @@ impl Machine {
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
             Body::PurgeRemainders(purge) => self.purge_remainders(index, &purge, world)?,
             Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_) => self.on_calls(index, body, world)?,
+            Body::MigrateTopics(_) | Body::ImportKafka(_) => self.apply_between_clusters(index, body, world)?,
             between @ (Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
             | Body::ControlJournal(_)
-            | Body::MigrateTopics(_)
-            | Body::ImportKafka(_)
             | Body::Replicate(_)
             | Body::ControlMigration(_)
             | Body::HandOver(_)

@@ -225,8 +225,7 @@ async fn assemble_in_group(
     let configured = backup::open(&options.backup).map_err(Error::Backup)?;
     let founding_check = backup::founding_check(&options.backup, configured.as_ref(), &environment);
     let backup = binary.backup.or(configured);
-    let configured = tiering::open(&options.tiering).map_err(Error::Tiering)?;
-    let tiering = binary.tiering.or(configured);
+    let tiering = tiering::open(&options.tiering).map_err(Error::Tiering)?;
     let endpoints = calls::open(options.endpoints_file.as_deref(), &environment).map_err(Error::Endpoints)?;
     let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
     let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
@@ -250,7 +249,7 @@ async fn assemble_in_group(
     let node_config = node::Config {
         founding_check,
         backup,
-        tiering,
+        tiering: binary.tiering.or(tiering),
         endpoints: binary.endpoints.unwrap_or(endpoints),
         ..node_config(config, options, addresses, &registry, binary.level_max, &probes)
     };

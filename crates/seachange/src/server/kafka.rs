@@ -114,6 +114,7 @@ mod tests {
             let kafka = Kafka {
                 listeners: Some(listeners.to_owned()),
                 advertised: advertised.map(str::to_owned),
+                source_file: None,
             };
             validated(&config, &kafka).map(|listeners| listeners.len())
         };

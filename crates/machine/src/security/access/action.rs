@@ -61,7 +61,7 @@ impl Body {
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
-
+            Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) => Action::to(Right::Operate),
             Body::ImportKafka(request) => Action::to(request.required_right()),
             Body::SetTopicDefaults(_) => Action::to_set_topic_defaults(),
             Body::ChangeTopic(requested) => requested.required_permission(),
@@ -69,8 +69,6 @@ impl Body {
             Body::Genesis(_)
             | Body::Requests(_)
             | Body::RequestsBy(_)
-            | Body::Kafka(_)
-            | Body::CleanTopics(_)
             | Body::NodeReady(_)
             | Body::RegisterNode(_)
             | Body::JoinNode(_)
@@ -99,7 +97,6 @@ impl Body {
             | Body::StepLineage(_)
             | Body::ImportEvents(_)
             | Body::ControlJournal(_)
-            | Body::MigrateTopics(_)
             | Body::Replicate(_)
             | Body::StepTakeover(_) => Action::to(Right::Operate),
         }

@@ -97,14 +97,8 @@ impl Uploader {
             self.streams
                 .pin(parts.iter().filter_map(|part| part.path.clone()).collect()),
         );
-        let shared = parts
-            .iter()
-            .filter(|part| part.path.is_none())
-            .map(|part| (part.name.clone(), part.bytes))
-            .collect();
         self.upload_parts(history, &mut parts, &reusable, attempts, hold)
             .await?;
-        self.check_shared(history, shared, &mut attempts.checked).await?;
 
         // This object comes last, because no later attempt can use it.
         let last_segments = header.streams.values().filter_map(|it| it.segments.last());
@@ -202,6 +196,11 @@ impl Uploader {
         attempts: &mut Attempts,
         hold: SegmentHold,
     ) -> Result<(), Error> {
+        let shared = parts
+            .iter()
+            .filter(|part| part.path.is_none())
+            .map(|part| (part.name.clone(), part.bytes))
+            .collect();
         let total_bytes: u64 = parts
             .iter()
             .filter(|part| part.path.is_some())
@@ -237,7 +236,8 @@ impl Uploader {
                 );
             }
         }
-        Ok(())
+        drop(hold);
+        self.check_shared(history, shared, &mut attempts.checked).await
     }
 
     /// Checks the objects, and writes the manifest. `before` are the snapshots from which the attempt started.
