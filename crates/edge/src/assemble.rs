@@ -182,6 +182,7 @@ impl Edge {
             authenticator,
             workers,
             kafka_metrics: Arc::default(),
+            watch_turn: Arc::default(),
         });
         collections::upgrade::start(&api);
         let context = ConnectionContext::new(server.clone(), &TABLE, Arc::new(api.clone()), Arc::new(frames));

@@ -113,6 +113,7 @@ struct SentState {
 
 impl Feed for Watch {
     async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
+        let mut turn = None;
         loop {
             if self.api.stopping.is_triggered() {
                 return Ok(None);
@@ -127,7 +128,16 @@ impl Feed for Watch {
                 self.last_sent = now;
                 return Ok(Some(self.form.heartbeat()));
             }
-            self.wait(applied).await;
+            if turn.is_some() {
+                self.wait(applied).await;
+            } else {
+                // Only one idle watcher follows the log. Its next update passes the turn along the queue, which wakes the others.
+                let (queued, limit) = (
+                    self.api.watch_turn.clone().lock_owned(),
+                    WATCH_PAUSE.min(self.api.limits.heartbeat),
+                );
+                turn = environment::timeout(&self.api.environment, limit, queued).await.ok();
+            }
         }
     }
 }

@@ -60,6 +60,7 @@ pub(crate) struct ApiState {
     pub(crate) transform_package: &'static [(&'static str, &'static [u8])],
     pub(crate) uploads: Semaphore,
     pub(crate) blobs: Semaphore,
+    pub(crate) watch_turn: Arc<environment::channel::Mutex<()>>,
     pub(crate) layout_readers: Arc<crate::service::layouts::Readers>,
     /// Signals that the node is about to stop, although it still serves requests.
     pub(crate) draining: Stop,
