@@ -44,6 +44,12 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
         .retry(|| target.switch_kafka_migration(id, &switch))
         .await
         .topics;
+    while !context.retry(|| target.migration_status(id)).await.stage.is_final() {
+        if let Err(error) = target.finalize(id, None).await {
+            context.record_error(error);
+            context.pause().await;
+        }
+    }
     let successor = brokers(&context.target.successor);
     let expected = context.retry(|| read(context, &request.from, &topics)).await;
     let found = context.retry(|| read(context, &successor, &topics)).await;
