@@ -169,7 +169,7 @@ impl Inventory {
             if is_retention && value.starts_with('-') {
                 "-1".clone_into(&mut value);
             }
-            // Kafka's default lag is 0, but it never compacts the active segment. This cluster's default stands in for that.
+            // Kafka's default lag is 0, but it never compacts the active segment. This cluster's default has a similar effect.
             let differs = |it: &Config| {
                 it.name == name && it.default != value && (it.name, &*value) != (Config::COMPACTION_LAG_MS.name, "0")
             };

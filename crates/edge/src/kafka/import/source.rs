@@ -289,7 +289,7 @@ impl Source {
         keys.iter().map(offset).collect()
     }
 
-    /// Fetches committed records from partitions that have the same leader. Omits those for which the response had no room.
+    /// Fetches committed records from partitions that have the same leader. Omits those that did not fit in the response.
     pub async fn fetch(
         &mut self,
         positions: Vec<(Key, Offset)>,
