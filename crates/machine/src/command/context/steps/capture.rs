@@ -26,6 +26,7 @@ pub(super) struct Written {
 
 impl<'a> CommandContext<'a> {
     pub(super) fn capture_written(&mut self) -> Result<(), Misuse> {
+        let mut affected = Vec::new();
         for run in self.step_runs().filter(|it| it.running.is_some()) {
             let Written {
                 groups,
@@ -35,6 +36,10 @@ impl<'a> CommandContext<'a> {
             for (new_id, (old, new)) in groups {
                 shared.extend(self.capture(run, &new_id, &old, new)?);
             }
+            affected.push((run, shared, own));
+        }
+        // A claim can move from one step to another, so the counts are complete only now.
+        for (run, shared, own) in affected {
             shared
                 .iter()
                 .try_for_each(|name| self.capture_shared(run, name, own.contains(name)))?;

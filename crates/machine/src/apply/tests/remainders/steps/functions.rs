@@ -85,6 +85,11 @@ pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Contex
         }
         "left/up" | "right/up" => vec![row(text(&rows[0]["table"]), id, json!({"new": parent["old"]}))],
         "left/down" | "right/down" => vec![row(text(&rows[0]["table"]), id, json!({"old": parent["new"]}))],
+        "first/up" | "second/up" => vec![
+            row(text(&rows[0]["table"]), id, parent.clone()),
+            row("sets", &parent["size"].to_string(), parent.clone()),
+        ],
+        "first/down" | "second/down" => vec![row(text(&rows[0]["table"]), id, parent.clone())],
         "carts/up" => vec![row("carts", id, json!({"tags": tags, "note": 0}))],
         "carts/down" => [vec![row("carts", id, json!({}))], split(id, parent, "lines")].concat(),
         _ => return None,

@@ -68,6 +68,24 @@ fn written_shared_row_outlives_its_group() {
 }
 
 #[test]
+fn shared_row_stays_derived_across_steps() {
+    let mut layout = Layout::new(
+        &["owners", "orders", "carts", "lines", "sets"].map(|name| table(name, 1, &[])),
+        &[],
+    );
+    let sharing = |name, table| step(name, &[(table, "key")], &[(table, "key"), ("sets", "shared")]);
+    layout.contract.steps = vec![sharing("first", "owners"), sharing("second", "orders")];
+    let mut shop = empty_shop(LEVEL_MAX);
+    shop.put("owners", "a", json!({"size": 1}));
+    shop.upgrade(&layout);
+    shop.write(json!([["owners", "a", null], ["orders", "a", {"size": 1}]]));
+    shop.revert();
+    shop.put("orders", "a", Value::Null);
+    shop.upgrade(&layout);
+    assert_eq!(shop.rows("sets"), json!({}));
+}
+
+#[test]
 fn hidden_group_keeps_displaced_values() {
     let mut shop = empty_shop(LEVEL_MAX);
     shop.put("owners", "a", json!({"legacy": "secret"}));
