@@ -90,7 +90,7 @@ impl Load {
         }
         assert_eq!(
             actual,
-            self.model.rows(layout),
+            self.model.stored_rows(layout),
             "layout {layout}, after {} edits",
             self.model.edits
         );

@@ -25,6 +25,8 @@ struct Stack {
 #[derive(Clone, Default)]
 pub struct Model {
     stacks: BTreeMap<u64, Stack>,
+    /// The shared rows that the client wrote. A second upgrade restores them, even if no row refers to them any more.
+    written: Rows,
     pub edits: u64,
 }
 
@@ -71,11 +73,30 @@ impl Model {
             (4..=6, 8..12) => drop(stack.tags.insert(choice % 3, value)),
             (5 | 6, _) => drop(stack.tags.entry(choice % 3).or_default()),
             (7, _) => drop(stack.tags.pop_first()),
-            (8 | 9, _) => stack.sizes = [choice % 4, stack.sizes[0]],
+            (8 | 9, _) => stack.sizes = [choice % 12, stack.sizes[0]],
             _ => stack.instance = value,
         }
         model.edits = value;
+        let [before, after] = [self, &model].map(|it| it.rows(layout));
         model
+            .written
+            .retain(|name, _| after.contains_key(name) || !before.contains_key(name));
+        model.written.extend(
+            after
+                .into_iter()
+                .filter(|(name, _)| name.0 == "properties" && !before.contains_key(name)),
+        );
+        model
+    }
+
+    /// Like [`Model::rows`], with the shared rows that are no longer referenced.
+    pub fn stored_rows(&self, layout: usize) -> Rows {
+        let written = self
+            .written
+            .clone()
+            .into_iter()
+            .filter(|(name, _)| tables(layout).contains(&name.0));
+        written.chain(self.rows(layout)).collect()
     }
 
     pub fn rows(&self, layout: usize) -> Rows {
