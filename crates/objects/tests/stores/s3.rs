@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use environment::objects::{ObjectError, ObjectStore};
-use objects::Access;
+use objects::{Access, Retry};
 
 use crate::s3_server::S3Server;
 use crate::{conformance, pattern, read};
@@ -18,7 +19,12 @@ fn open(url: &str, credentials_file: &Path, key_file: Option<&Path>) -> Arc<dyn 
         instance_credentials: false,
         key_file: key_file.map(Path::to_owned),
     };
-    objects::open(&url.parse().unwrap(), &access).unwrap()
+    // By default, the upload to the stopped server would be retried for minutes.
+    let retry = Retry {
+        transfers: Duration::from_secs(5),
+        ..Retry::default()
+    };
+    objects::open_with(&url.parse().unwrap(), &access, retry).unwrap()
 }
 
 fn assert_unavailable<T: std::fmt::Debug>(result: Result<T, ObjectError>, cause: &str) {
