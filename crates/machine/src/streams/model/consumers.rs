@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use super::positions::Positions;
 use super::{Consumer, is_partition};
 use crate::SharedMap;
 
-type ByName = SharedMap<String, Consumer>;
 type Streams = SharedMap<String, ()>;
 
 /// All consumers of a cluster, as of one index.
 #[derive(Debug, Clone, Eq, Default)]
 pub struct Consumers {
-    by_stream: SharedMap<String, ByName>,
+    by_stream: SharedMap<String, Positions>,
     /// The streams in which each name may have a consumer.
     by_name: SharedMap<String, Streams>,
     /// The streams whose consumers were replaced at once. Indexing them would lengthen the pause of a cutover.
@@ -54,7 +54,7 @@ impl Consumers {
             .flat_map(move |(stream, consumers)| {
                 let start = if **stream == *first { Excluded(name) } else { Unbounded };
                 consumers
-                    .range::<str, _>((start, Unbounded))
+                    .iter_from(start)
                     .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
             })
     }
@@ -85,34 +85,46 @@ impl Consumers {
 
     /// Creates a consumer or replaces its position.
     pub fn insert(&mut self, stream: &str, name: &str, consumer: Consumer) {
-        if self.get(stream, name).is_none() {
+        if self
+            .by_stream
+            .update(stream, |consumers| consumers.insert(name, consumer))
+        {
             self.counts[usize::from(is_partition(stream))] += 1;
             self.by_name
                 .update(name, |streams| streams.insert(stream.to_owned(), ()));
         }
-        self.by_stream
-            .update(stream, |consumers| consumers.insert(name.to_owned(), consumer));
     }
 
     /// Removes a consumer, if it exists.
     pub fn remove(&mut self, stream: &str, name: &str) {
-        if remove_nested(&mut self.by_stream, stream, name) {
+        if let Some(consumers) = self.by_stream.get_mut(stream)
+            && consumers.remove(name)
+        {
+            if consumers.size() == 0 {
+                self.by_stream.remove(stream);
+            }
             self.counts[usize::from(is_partition(stream))] -= 1;
-            remove_nested(&mut self.by_name, name, stream);
+            if self
+                .by_name
+                .get_mut(name)
+                .is_some_and(|streams| streams.remove(stream).is_some() && streams.is_empty())
+            {
+                self.by_name.remove(name);
+            }
         }
     }
 
-    pub(super) fn of_stream(&self, stream: &str) -> Option<&ByName> {
+    pub(super) fn of_stream(&self, stream: &str) -> Option<&Positions> {
         self.by_stream.get(stream)
     }
 
     /// Replaces all consumers of a stream without visiting them, and returns the previous ones.
-    pub(super) fn replace_all(&mut self, stream: &str, consumers: Option<ByName>) -> Option<ByName> {
+    pub(super) fn replace_all(&mut self, stream: &str, consumers: Option<Positions>) -> Option<Positions> {
         let (previous, count) = (
             self.by_stream.remove(stream),
             &mut self.counts[usize::from(is_partition(stream))],
         );
-        *count -= previous.as_ref().map_or(0, |previous| previous.size());
+        *count -= previous.as_ref().map_or(0, Positions::size);
         if let Some(consumers) = consumers {
             *count += consumers.size();
             self.by_stream.insert(stream.to_owned(), consumers);
@@ -120,18 +132,6 @@ impl Consumers {
         }
         previous
     }
-}
-
-/// Removes an entry, and its inner map if that becomes empty. Returns whether the entry existed.
-fn remove_nested<V: Clone>(maps: &mut SharedMap<String, SharedMap<String, V>>, outer: &str, inner: &str) -> bool {
-    let Some(map) = maps.get_mut(outer) else {
-        return false;
-    };
-    let existed = map.remove(inner).is_some();
-    if map.is_empty() {
-        maps.remove(outer);
-    }
-    existed
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Named consumers. The position of each stream reader is replicated, so any node can return it.
 
 mod consumers;
+mod positions;
 pub(crate) mod spaces;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::positions::Positions;
 use super::{Consumer, ConsumerStore, Consumers};
 use crate::log::codec::Codec;
 use crate::state::system::{CONSUMER_SPACES_KEY, decode};
@@ -107,7 +108,7 @@ impl ConsumerStore {
         self.spaces.by_stream.insert(stream.to_owned(), space.clone());
         self.spaces.streams.insert(space, stream.to_owned());
         self.spaces.is_dirty = true;
-        for (name, consumer) in own.iter().filter(|_| merges).flat_map(|own| own.iter()) {
+        for (name, consumer) in own.iter().filter(|_| merges).flat_map(Positions::iter) {
             if self.shared.get(stream, name).is_none() {
                 self.put(stream, name, *consumer);
             }
