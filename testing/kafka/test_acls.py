@@ -108,6 +108,8 @@ class Acls(unittest.TestCase):
         self.cluster.run("access", "open")
         target, source = self.enterContext(Cluster()), ("--from", self.cluster.addresses("http"))
         target.start("a")
+        self.cluster.run("topic", "defaults", "--config=retention.ms=-1")
         target.run("migrate", "start", *source, "--topics", "--follow")
+        self.assertIn("retention.ms", target.attempt("migrate", "switch", "--dry-run", *source).stdout)
         target.run("migrate", "switch", *source)
         self.assertIn("ACL Read on Topic t", target.run("role", "check", "app", "follow", "t"))

@@ -1,8 +1,8 @@
 //! The findings that an operator should know, and that never prevent a takeover.
 
-use client::wire::{ConsumerRecord, SettingRecord};
+use client::wire::{ConsumerRecord, SettingRecord, TopicDefaults};
 use client::{Admin, Error};
-use machine::kafka::is_partition;
+use machine::kafka::{BROKER_CONFIGS, is_partition};
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::migration::registry::{StateKind, Treatment};
 use machine::{
@@ -16,14 +16,22 @@ pub(super) struct Context {
     pub level: Level,
     settings: Vec<SettingRecord>,
     consumers: Vec<ConsumerRecord>,
+    topic_defaults: TopicDefaults,
 }
 
 impl Context {
     pub async fn fetch(source: &Admin) -> Result<Context, Error> {
         let (level, settings, consumers) =
             futures::try_join!(source.level(), source.settings(), source.stream_consumers())?;
+        let level = Level(level.level);
+        let topic_defaults = if level < Feature::TopicDefaults.level() {
+            TopicDefaults::default()
+        } else {
+            source.topic_defaults().await?
+        };
         Ok(Context {
-            level: Level(level.level),
+            level,
+            topic_defaults,
             settings: settings.settings,
             consumers: consumers.consumers,
         })
@@ -42,6 +50,11 @@ pub(super) fn findings(
     findings.extend(one_way_tables(assessment, source));
     findings.extend(context.consumers.iter().filter_map(|it| consumer(assessment, it)));
     findings.extend(context.settings.iter().filter_map(|it| setting(assessment, it)));
+    findings.extend(
+        BROKER_CONFIGS
+            .iter()
+            .filter_map(|(name, _)| topic_default(assessment, context, name)),
+    );
     for (id, migration) in assessment.following() {
         let name = &migration.plan.application;
         let reasons = revert_obstacles(assessment, id, migration, source).into_iter();
@@ -138,6 +151,17 @@ fn setting(assessment: Assessment<'_>, record: &SettingRecord) -> Option<Finding
     let [theirs, ours] = [record.value, own].map(|value| value.map_or("unset".to_owned(), |value| value.to_string()));
     let message = format!("setting {name} is {theirs} at the source and {ours} at the destination, and is not copied");
     Some(Finding::new("different_setting", FindingStatus::Warning, name, message))
+}
+
+fn topic_default(assessment: Assessment<'_>, context: &Context, name: &str) -> Option<Finding> {
+    let [theirs, ours] = [
+        &context.topic_defaults.configs,
+        &assessment.catalog.topic_defaults.configs,
+    ]
+    .map(|it| it.get(name).map_or("unset", String::as_str));
+    let message =
+        format!("topic default {name} is {theirs} at the source and {ours} at the destination, and is not copied");
+    (theirs != ours).then(|| Finding::new("different_setting", FindingStatus::Warning, name, message))
 }
 
 /// Returns the reasons why the source cannot replicate a migration's rows back after the takeover.
