@@ -153,6 +153,8 @@ impl Connection {
             broker.log_rejected(self.transport.peer, reason);
         }
         let find = |name: &str| match &successor {
+            // The successor may have granted access since the cutover, so the client must retry there.
+            Some(_) if !self.may_describe(AclResource::Topic, name) => Err(Code::LEADER_NOT_AVAILABLE),
             Some(list) => find_in_successor(list, name),
             None if self.require_describe(AclResource::Topic, name).is_err() => Err(Code::TOPIC_AUTHORIZATION_FAILED),
             None => {
