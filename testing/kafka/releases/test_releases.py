@@ -9,6 +9,7 @@ import time
 import unittest
 from pathlib import Path
 
+from confluent_kafka.admin import AclBinding, AdminClient
 from harness import Cluster, until
 
 RELEASES = {Path(path).name: Path(path) for path in os.environ.get("KAFKA_RELEASES", "").split(os.pathsep) if path}
@@ -106,6 +107,28 @@ class Releases(unittest.TestCase):
         clients = self.connect(cluster)
         self.change_leader(cluster, clients)
         self.change_leader(cluster, clients, kill=True)
+
+    def test_upgrade_keeps_the_meaning_of_acls(self) -> None:
+        cluster = self.enterContext(Cluster())
+        cluster.start("a", binary=self.released_binary("0.3.0"))
+        cluster.run("access", "begin", "--data", "a", "--write", "admin")
+        cluster.token_file = cluster.directory / "admin"
+        cluster.run("access", "require")
+        config = {"bootstrap.servers": cluster.addresses(), "security.protocol": "SASL_PLAINTEXT", "log_level": 0}
+        config |= {"sasl.mechanism": "PLAIN", "sasl.username": "admin"}
+        admin = AdminClient(config | {"sasl.password": cluster.token_file.read_text().strip()})
+        acl = AclBinding("topic", "t", "prefixed", "User:app", "*", "read", "allow")
+        admin.create_acls([acl])[acl].result(60)
+        actions = ["see", "follow t1", "follow u", "produce t1", "manage t1", "create t1", "consume t1 g", "administer"]
+
+        def allowed() -> list[str]:
+            return [it for it in actions if cluster.attempt("role", "check", "app", *it.split()).returncode == 0]
+
+        self.assertEqual(allowed(), actions[:2])
+        cluster.stop("a")
+        cluster.start("a")
+        until("the next level", lambda: cluster.attempt("level", "raise").returncode == 0)
+        self.assertEqual(allowed(), actions[:2])
 
     def test_clients_follow_a_recovery(self) -> None:
         cluster = self.start_cluster()
