@@ -164,6 +164,7 @@ impl Edge {
             limits: server.limits.clone(),
             module_check: options.module_check,
             program_check: options.program_check,
+            finalization_check: crate::kafka::import::late_records::check_finalization,
             linked: linked
                 .map(|(name, version)| status::show_linked(name, *version))
                 .collect(),

@@ -45,6 +45,9 @@ impl Deref for Api {
     }
 }
 
+/// A check outside the cluster, which a change must pass to be finalized without a reason.
+type FinalizationCheck = fn(&Api, machine::ChangeId) -> environment::BoxFuture<'_, Result<(), ApiError>>;
+
 pub(crate) struct ApiState {
     pub(crate) environment: Environment,
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -55,6 +58,7 @@ pub(crate) struct ApiState {
     pub(crate) limits: Limits,
     pub(crate) module_check: Option<ModuleCheck>,
     pub(crate) program_check: Option<ProgramCheck>,
+    pub(crate) finalization_check: FinalizationCheck,
     pub(crate) linked: Vec<wire::LinkedVersion>,
     pub(crate) documents: Option<Documents>,
     pub(crate) transform_package: &'static [(&'static str, &'static [u8])],

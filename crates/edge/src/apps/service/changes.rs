@@ -194,6 +194,9 @@ pub(crate) struct StepResponse {
 /// Approves, aborts, reverts, confirms or finalizes a change.
 pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<StepResponse>, ApiError> {
     let StepChange { change, step, reason } = call.input;
+    if step == Step::Finalize && reason.as_deref().is_none_or(str::is_empty) {
+        (api.finalization_check)(api, change).await?;
+    }
     let body = Body::ChangeStep(ChangeStep {
         change,
         step,

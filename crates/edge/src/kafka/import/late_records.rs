@@ -2,9 +2,45 @@
 
 use std::collections::BTreeMap;
 
+use environment::BoxFuture;
 use machine::migration::model::kafka_import::KafkaImport;
+use machine::{ChangeId, Stage};
 
 use super::source::Source;
+use crate::codes::{self, ApiError};
+use crate::service::Api;
+
+/// Refuses to finalize a migration whose source has later records. Apply knows only the result of the last poll.
+pub(crate) fn check_finalization(api: &Api, change: ChangeId) -> BoxFuture<'_, Result<(), ApiError>> {
+    Box::pin(async move {
+        let catalog = api.cluster.catalog();
+        let Some((Stage::Switched, _, import)) = catalog.running_kafka_import().filter(|(.., it)| it.change == change)
+        else {
+            return Ok(());
+        };
+        let (late, result) = read(api, import).await;
+        let result = late
+            .first_key_value()
+            .map_or(result, |(topic, what)| Err(format!("topic {topic}: {what}")));
+        result.map_err(|cause| {
+            codes::from_rejection(
+                "step_refused",
+                &format!(
+                    "the source may still be in use ({cause}). Move its producers, and send the missing records again. \
+                     Then use `seachange migrate finalize --force`, or send a `reason`"
+                ),
+            )
+        })
+    })
+}
+
+/// Like [`find`], with a new connection.
+pub(super) async fn read(api: &Api, import: &KafkaImport) -> (BTreeMap<String, String>, Result<(), String>) {
+    match Source::open(api, &import.source).await {
+        Ok(mut source) => find(&mut source, import).await,
+        Err(error) => (import.problems.clone(), Err(error)),
+    }
+}
 
 /// Describes the records by topic, including those found earlier. The error says why the list may be incomplete.
 pub(super) async fn find(source: &mut Source, import: &KafkaImport) -> (BTreeMap<String, String>, Result<(), String>) {

@@ -9,7 +9,7 @@ mod copies;
 mod decode;
 mod groups;
 mod inventory;
-mod late_records;
+pub(crate) mod late_records;
 mod partition;
 pub(crate) mod routes;
 mod source;

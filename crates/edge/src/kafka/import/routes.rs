@@ -203,10 +203,7 @@ async fn assess(
             .iter()
             .map(|(name, it)| (it.source_name.clone(), name.clone()))
             .collect();
-        let (late, result) = match Box::pin(Source::open(api, &import.source)).await {
-            Ok(mut source) => Box::pin(late_records::find(&mut source, import)).await,
-            Err(error) => (import.problems.clone(), Err(error)),
-        };
+        let (late, result) = Box::pin(late_records::read(api, import)).await;
         report.losses = late
             .into_iter()
             .map(|(topic, what)| (format!("topic:{topic}"), what))

@@ -148,21 +148,7 @@ pub(super) async fn finalize(
         );
         return Err(CliError::failed("both a takeover and a migration from Kafka can be finalized", remedy).into());
     }
-    if !is_forced {
-        // The cluster's own check runs only once per second.
-        let report = admin
-            .dry_run_kafka_switch(status.id, &KafkaSwitchRequest::default())
-            .await?;
-        if let Some((name, what)) = report.losses.iter().chain(&report.blockers).next() {
-            let remedy =
-                "Move its producers, and send the missing records again. Then repeat the command with --force.";
-            return Err(CliError::failed(
-                output::one_line(&format!("the source may still be in use ({name}: {what})")),
-                remedy,
-            )
-            .into());
-        }
-    }
+
     admin
         .finalize(status.id, is_forced.then(|| "forced".to_owned()))
         .await?;
