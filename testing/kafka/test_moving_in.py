@@ -212,11 +212,11 @@ class AnySource(Case):
         self.target.run("topic", "create", self.topic)
         self.assertEqual(list(self.migrate("start", "--dry-run", code=1)["losses"]), [f"topic:{self.topic}"])
         self.migrate("start", code=1)
-        self.migrate("start", f"--rename-topic={self.topic}=renamed")
+        number = self.migrate("start", f"--rename-topic={self.topic}=renamed")["id"]
         self.migrate("switch")
         self.assertEqual(contents(self.target.addresses(), "renamed"), contents(self.brokers, self.topic))
         self.produce([4])
-        self.assertEqual(self.target.attempt("migrate", "finalize").returncode, 1)
+        self.assertEqual(self.target.attempt("change", "finalize", number).returncode, 1)
         self.await_problem("from offset 3")
         self.produce([5], later := self.create("-later"))
         until("the new topic", lambda: later in self.status()["kafka"]["problems"], interval=0.2)
@@ -251,6 +251,21 @@ class SeachangeSource(Case):
         self.target.start("a")
         self.await_problem("truncated")
         self.target.run("topic", "delete", self.topic)
+        self.switch()
+        self.check_copy()
+
+    def test_source_certificate_is_verified(self):
+        self.produce(range(3), self.create())
+        for cluster in (self.target, self.source):
+            cluster.run("cert", "create-ca")
+            cluster.stop("a")
+        self.source.run("cert", "create-node", "a", "--host", "127.0.0.1")
+        self.source.start("a", "--ca", "certs/ca.crt", "--certificate", "certs/a.crt")
+        self.target.start("a", "--kafka-source-file=source")
+        for issuer, code in ((self.target, 1), (self.source, 0)):
+            tls = f"security.protocol=SSL\nssl.ca.location={issuer.directory}/certs/ca.crt"
+            (self.target.directory / "source").write_text(f"bootstrap.servers={self.brokers}\n{tls}")
+            self.migrate("start", code=code)
         self.switch()
         self.check_copy()
 

@@ -13,7 +13,7 @@ use machine::{Catalog, Fetched, Offset, Topics};
 use super::decode::{self, Budget, ENTRY_BYTES, Position};
 use super::partition::{Failure, Partition, Work};
 use super::source::{Key, Source};
-use super::verify::compare_batches;
+use super::verify::{Anchor, compare_batches};
 use crate::service::Api;
 
 const FETCHED_PARTITIONS_MAX: usize = 256;
@@ -63,7 +63,7 @@ impl Copies {
                     .remove(&key)
                     .filter(|it| it.topic.1 == topic.id)
                     .unwrap_or_else(|| Partition::new(topic, number, *verified));
-                partition.configure(topic, copy.is_complete);
+                partition.configure(topic, copy);
                 partition.local = self.topics.extent(&partition.stream);
                 self.partitions.insert(key, partition);
             }
@@ -170,12 +170,9 @@ impl Copies {
 
     /// Compares one response with the copies. Returns false if no comparison was due.
     pub async fn verify(&mut self) -> bool {
-        for partition in self
-            .partitions
-            .values_mut()
-            .filter(|it| it.is_compacted && it.anchor.is_none())
-        {
-            partition.anchor = find_anchor(&*self.topics, partition).await.ok();
+        for partition in self.partitions.values_mut().filter(|it| it.needs_anchor) {
+            let last = find_anchor(&*self.topics, partition).await;
+            partition.resume_from(last.ok().flatten());
         }
         let responses = self.fetch(Work::Verify).await;
         let was_due = !responses.is_empty();
@@ -230,46 +227,26 @@ async fn compare(
     let mut page = api.workers.run(decode).await.map_err(Failure::Permanent)?;
     let (ours, next) = read_rows(topics, &partition.stream, from, page.next.min(partition.local.end)).await?;
     page.records.retain(|(offset, _)| *offset < next);
-    let first = |records: &[(Offset, Record)]| {
-        records
-            .first()
-            .map(|(offset, _)| *offset)
-            .filter(|it| *it < partition.compared)
-    };
-    if first(&ours).is_some()
-        && first(&page.records).is_none()
-        && partition.record_lost_anchor(api.environment.clock.now())
-    {
-        return Ok(partition.compared);
-    }
-    let last = ours.last().map(|(offset, _)| *offset);
-    partition
-        .unmatched
-        .compare(page.records, ours, end)
-        .map_err(Failure::Permanent)?;
-    partition.anchor = partition.anchor.max(last);
-    Ok(next)
+    page.next = next;
+    partition.compare_rows(page, ours, from..end, api.environment.clock.now())
 }
 
-/// Returns the offset of the last compared record of a compacted partition, or else its start.
-async fn find_anchor(topics: &dyn Topics, partition: &Partition) -> Result<Offset, Failure> {
+/// Returns the last compared record that a compacted partition still has.
+async fn find_anchor(topics: &dyn Topics, partition: &Partition) -> Result<Option<Anchor>, Failure> {
     let (mut end, mut width) = (partition.compared, 2_u64);
     while end > partition.local.start {
         let from = Offset(end.0.saturating_sub(width)).max(partition.local.start);
         let (mut last, mut next) = (None, from);
         while next < end {
             let (records, after) = read_rows(topics, &partition.stream, next, end).await?;
-            (last, next) = (
-                records.last().map(|(offset, _)| *offset).or(last),
-                after.max(Offset(next.0 + 1)),
-            );
+            (last, next) = (records.last().map(Anchor::of).or(last), after.max(Offset(next.0 + 1)));
         }
-        if let Some(last) = last {
+        if last.is_some() {
             return Ok(last);
         }
         (end, width) = (from, width.saturating_mul(2));
     }
-    Ok(end)
+    Ok(None)
 }
 
 async fn read_copy(topics: &dyn Topics, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, Failure> {

@@ -9,6 +9,7 @@ use machine::migration::model::kafka_import::{KafkaSource, TopicDefinition};
 use machine::{Catalog, limits};
 
 use super::connection::accept;
+use super::partition::is_purged;
 use super::source::Source;
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -66,6 +67,13 @@ impl Inventory {
                     .problems
                     .extend(added.err().map(|reason| (name.clone(), reason)));
             }
+        }
+        for name in names.iter().filter(|name| is_purged(name)) {
+            let warning = "Kafka Streams purges such topics, so the copy skips the records that the source has deleted";
+            inventory
+                .report
+                .warnings
+                .insert(format!("topic:{name}"), warning.to_owned());
         }
         for name in planned.renamed.keys().filter(|name| !is_selected(name)) {
             inventory

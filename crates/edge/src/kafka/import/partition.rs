@@ -4,20 +4,26 @@ use std::ops::Range;
 use std::time::Duration;
 
 use environment::Instant;
-use machine::kafka::{Config, Topic};
-use machine::migration::model::kafka_import::ImportAppend;
+use kafka::fetched::CommittedRecords;
+use machine::kafka::{Config, Record, Topic};
+use machine::migration::model::kafka_import::{ImportAppend, ImportedTopic};
 use machine::migration::model::topics::Chunk;
 use machine::{Index, Offset};
 
 use super::decode::{DIVERGED, skip_to};
 use super::source::Bounds;
-use super::verify::Unmatched;
+use super::verify::{Anchor, Unmatched};
 
 /// The time after which an error that a leader change could explain is reported.
 pub(super) const TRANSIENT_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The shortest time in which a source could truncate a partition, write it again and compact it.
 const UNOBSERVED_TIME_MIN: Duration = Duration::from_secs(3);
+
+/// Returns whether Kafka Streams deletes a topic's records as soon as it has processed them.
+pub(super) fn is_purged(topic: &str) -> bool {
+    topic.ends_with("-repartition")
+}
 
 /// The kinds of request to the source. Each has its own last error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,13 +52,14 @@ pub(super) struct Partition {
     pub stream: String,
     pub number: u32,
     pub is_compacted: bool,
+    is_purged: bool,
     tombstone_time: Duration,
     /// Whether the topic's initial copy has been verified.
     is_complete: bool,
     pub local: Range<Offset>,
     pub remote: Option<Bounds>,
-    /// The source's stable end when it was first listed.
-    goal: Option<Offset>,
+    /// The source's offsets when it was first listed.
+    initial: Option<Bounds>,
     /// A time and the source's stable end at that time, which the copy has yet to reach.
     pending: Option<(Instant, Offset)>,
     /// The last time as of which the copy is known to have all records.
@@ -60,9 +67,12 @@ pub(super) struct Partition {
     pub compared: Offset,
     /// The last value of `compared` at which no key was unmatched.
     pub verified: Offset,
-    pub unmatched: Unmatched,
-    /// The last compared record of a compacted partition. The markers after it cannot show a truncation.
-    pub anchor: Option<Offset>,
+    unmatched: Unmatched,
+    anchor: Option<Anchor>,
+    /// Whether the anchor has yet to be read from the copy.
+    pub needs_anchor: bool,
+    /// Whether the last append restarted the verification, which then waits for the end of the source's compacted part.
+    is_deferred: bool,
     /// Whether this node has compared the last verified offset.
     is_anchored: bool,
     /// Whether that offset's batch filled the last response, so that the next comparison must start after it.
@@ -71,7 +81,7 @@ pub(super) struct Partition {
     /// Whether a lost anchor has restarted the running verification, whose own anchors may be lost too.
     is_restarted: bool,
     /// Whether a lag can explain a key that differs. Otherwise, the source has lost records.
-    pub has_lagged: bool,
+    has_lagged: bool,
     faults: [Option<Fault>; 3],
     /// The number of the request that last served each kind of work.
     pub turns: [u64; 3],
@@ -84,17 +94,16 @@ impl Partition {
             stream: topic.stream(number),
             number,
             is_compacted: topic.is_compacted(),
+            needs_anchor: topic.is_compacted(),
             compared: verified,
             verified,
             ..Partition::default()
         }
     }
 
-    pub fn configure(&mut self, topic: &Topic, is_complete: bool) {
-        (self.tombstone_time, self.is_complete) = (
-            Duration::from_millis(topic.number(Config::TOMBSTONE_MS).unwrap_or(0)),
-            is_complete,
-        );
+    pub fn configure(&mut self, topic: &Topic, copy: &ImportedTopic) {
+        self.tombstone_time = Duration::from_millis(topic.number(Config::TOMBSTONE_MS).unwrap_or(0));
+        (self.is_complete, self.is_purged) = (copy.is_complete, is_purged(&copy.source_name));
     }
 
     /// Records the source's offsets, which were requested at `now`.
@@ -105,17 +114,24 @@ impl Partition {
             self.is_anchored = false;
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
-        // Kafka Streams deletes the records of these topics as soon as it has processed them.
-        let is_purged = self.topic.0.ends_with("-repartition");
-        if remote.start > end && !is_purged && (self.is_complete || !self.local.is_empty()) {
+        if self.initial.is_none() {
+            // An earlier leader may have restarted the verification.
+            self.has_lagged = self.verified < end;
+        }
+        let initial = *self.initial.get_or_insert(remote);
+        let next = if self.is_complete || !self.local.is_empty() {
+            end
+        } else {
+            end.max(initial.start)
+        };
+        if remote.start > next && !self.is_purged {
             return Err(Failure::Permanent(format!(
-                "the source deleted the offsets {end} to {} before they were copied",
+                "the source deleted the offsets {next} to {} before they were copied",
                 remote.start.0 - 1
             )));
         }
-        if self.goal.is_none() {
-            // An earlier leader may have restarted the verification.
-            (self.goal, self.has_lagged) = (Some(remote.stable), self.verified < end);
+        if remote.end == self.compared && self.is_observed(now) {
+            self.compared_at = Some(now);
         }
         self.current_at = self
             .pending
@@ -137,7 +153,7 @@ impl Partition {
 
     fn restart_verification(&mut self, from: Offset) {
         (self.compared, self.verified, self.unmatched, self.is_anchored) = (from, from, Unmatched::default(), true);
-        self.anchor = None;
+        (self.anchor, self.needs_anchor) = (None, false);
         if from == self.local.end {
             self.faults[Work::Verify as usize] = None;
         }
@@ -154,9 +170,12 @@ impl Partition {
                 return None;
             }
             Work::Copy if self.faults[Work::Verify as usize].is_none() => (self.local.end, remote.stable),
+            Work::Verify if self.is_deferred && self.local.end < remote.stable => return None,
             Work::Verify if self.compared < self.local.end || !self.is_anchored => {
                 let repeats = !self.skips_anchor || !self.is_anchored;
-                let last = self.anchor.unwrap_or(Offset(self.compared.0.saturating_sub(1)));
+                let last = self
+                    .anchor
+                    .map_or(Offset(self.compared.0.saturating_sub(1)), |it| it.offset);
                 (
                     if repeats { last } else { self.compared }.max(self.local.start),
                     self.local.end,
@@ -181,6 +200,7 @@ impl Partition {
     }
 
     pub fn append(&mut self, chunk: Option<Chunk>, invalidates: bool) -> ImportAppend {
+        self.is_deferred = invalidates;
         if invalidates {
             self.has_lagged = true;
             self.restart_verification(self.local.start);
@@ -194,17 +214,47 @@ impl Partition {
         }
     }
 
-    /// Starts the verification again if the source may have replaced verified records, and then compacted the anchor.
-    /// Returns whether it did.
-    pub fn record_lost_anchor(&mut self, now: Instant) -> bool {
-        let is_uncertain = self.compared < self.local.end
-            && self.compared_at.is_none_or(|time| now - time >= UNOBSERVED_TIME_MIN)
-            && !self.is_restarted;
-        if is_uncertain {
+    /// Continues an earlier verification. `last` is the last stored record that it covered.
+    pub fn resume_from(&mut self, last: Option<Anchor>) {
+        (self.anchor, self.needs_anchor) = (last, false);
+        // Unverified records may have replaced a later one, without which a truncation would go unnoticed.
+        if self.compared < self.local.end && last.is_none_or(|it| it.offset.0 + 1 < self.compared.0) {
             self.restart_verification(self.local.start);
-            self.is_restarted = true;
         }
-        is_uncertain
+    }
+
+    fn is_observed(&self, now: Instant) -> bool {
+        self.compared_at.is_some_and(|time| now - time < UNOBSERVED_TIME_MIN)
+    }
+
+    /// Compares the records of a compacted partition from `offsets.start` on, and returns the offset up to which it did.
+    /// Neither cluster had a record at or after `offsets.end`.
+    pub fn compare_rows(
+        &mut self,
+        theirs: CommittedRecords,
+        ours: Vec<(Offset, Record)>,
+        offsets: Range<Offset>,
+        now: Instant,
+    ) -> Result<Offset, Failure> {
+        let next = theirs.next;
+        if let Some(anchor) = self.anchor.filter(|it| (offsets.start..next).contains(&it.offset)) {
+            match theirs.records.iter().find(|(offset, _)| *offset == anchor.offset) {
+                Some(record) if Anchor::of(record) != anchor => return Err(Failure::Permanent(DIVERGED.to_owned())),
+                // The source may have replaced verified records, and then compacted the evidence.
+                None if self.compared < offsets.end && !self.is_observed(now) && !self.is_restarted => {
+                    self.restart_verification(self.local.start);
+                    self.is_restarted = true;
+                    return Ok(self.compared);
+                }
+                Some(_) | None => {}
+            }
+        }
+        let last = ours.last().map(Anchor::of).max(theirs.records.last().map(Anchor::of));
+        self.unmatched
+            .compare(theirs, ours, offsets.end)
+            .map_err(Failure::Permanent)?;
+        self.anchor = self.anchor.max(last);
+        Ok(next)
     }
 
     pub fn record_comparison(&mut self, next: Offset, now: Instant) -> Result<(), Failure> {
@@ -215,14 +265,20 @@ impl Partition {
         if self.unmatched.is_empty() {
             self.verified = self.compared;
         }
-        if !self.has_lagged && self.unmatched.is_stale(self.compared) {
+        if self.unmatched.is_stale(self.compared) && !self.needs_new_copy() {
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
         self.has_lagged &= !self.is_verified();
         Ok(())
     }
 
+    /// Returns whether the copy has keys whose tombstones it may have missed.
+    pub fn needs_new_copy(&self) -> bool {
+        self.has_lagged && self.unmatched.is_stale(self.compared) && !self.unmatched.lacks_record(self.compared)
+    }
+
     pub fn record(&mut self, work: Work, result: Result<(), Failure>, now: Instant) {
+        self.is_deferred &= work != Work::Verify;
         let fault = &mut self.faults[work as usize];
         let since = fault.as_ref().map_or(now, |fault| fault.since);
         *fault = result.err().map(|failure| {
@@ -262,7 +318,7 @@ impl Partition {
     }
 
     pub fn has_reached_goal(&self) -> bool {
-        self.goal.is_some_and(|goal| self.verified >= goal)
+        self.initial.is_some_and(|initial| self.verified >= initial.stable)
     }
 
     /// Returns whether this node has compared the end of the copy with the source.
@@ -274,5 +330,115 @@ impl Partition {
         self.pending
             .filter(|(_, stable)| *stable > self.local.end)
             .map_or(Duration::ZERO, |(time, _)| now - time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a record with that key, a capital letter is a tombstone, and a dot is a removed record.
+    fn records(text: &str, offsets: Range<Offset>) -> Vec<(Offset, Record)> {
+        let record = |key: u8| Record {
+            key: Some(vec![key.to_ascii_lowercase()].into()),
+            value: key.is_ascii_lowercase().then(bytes::Bytes::new),
+            ..Record::default()
+        };
+        (0..)
+            .map(Offset)
+            .zip(text.bytes())
+            .filter(|(at, key)| *key != b'.' && offsets.contains(at))
+            .map(|(at, key)| (at, record(key)))
+            .collect()
+    }
+
+    fn bounds(start: u64, end: u64) -> Bounds {
+        Bounds {
+            start: Offset(start),
+            stable: Offset(end),
+            end: Offset(end),
+        }
+    }
+
+    /// Runs all comparisons that are due, and returns whether the partition has no fault.
+    fn verify(partition: &mut Partition, theirs: &str, ours: &str, second: u64) -> bool {
+        let (now, remote) = (
+            Instant::default() + Duration::from_secs(second),
+            bounds(0, theirs.len() as u64),
+        );
+        let next = Offset(ours.len() as u64);
+        partition.local.end = next;
+        let mut result = partition.observe(remote, now);
+        while result.is_ok()
+            && let Some(from) = partition.position(Work::Verify, now)
+        {
+            let page = CommittedRecords {
+                records: records(theirs, from..next),
+                next,
+                has_gap: theirs[from.0 as usize..].contains('.'),
+            };
+            result = partition
+                .compare_rows(page, records(ours, from..next), from..remote.end, now)
+                .and_then(|next| partition.record_comparison(next, now));
+        }
+        result.is_ok()
+    }
+
+    #[test]
+    fn only_latest_values_must_match() {
+        for (theirs, ours, expected) in [
+            (".ba", "aba", Some(false)),
+            ("aba", ".ba", Some(false)),
+            ("..b", "aAb", Some(false)),
+            ("..b", "a.b", Some(true)),
+            ("a.b", "..b", None),
+            ("abc", "abd", None),
+        ] {
+            let mut partition = Partition::default();
+            assert_eq!(
+                verify(&mut partition, theirs, ours, 0).then(|| partition.needs_new_copy()),
+                expected,
+                "{theirs} {ours}"
+            );
+        }
+    }
+
+    #[test]
+    fn compacted_anchor_hides_no_truncation() {
+        for (theirs, expected) in [("ab.c", true), ("ax.c", false), ("abxc", false), ("a..c", false)] {
+            let mut partition = Partition::default();
+            assert!(verify(&mut partition, "abc", "abc", 0));
+            assert_eq!(verify(&mut partition, theirs, "ab.c", 60), expected, "{theirs}");
+        }
+    }
+
+    #[test]
+    fn new_leader_distrusts_an_earlier_anchor() {
+        let mut partition = Partition {
+            local: Offset(0)..Offset(5),
+            compared: Offset(3),
+            verified: Offset(3),
+            ..Partition::default()
+        };
+        partition.resume_from(records("a", partition.local.clone()).last().map(Anchor::of));
+        assert_eq!(partition.verified, Offset(0));
+    }
+
+    #[test]
+    fn replacement_can_be_compacted_too() {
+        let mut partition = Partition::default();
+        for (theirs, ours) in [("x", "x"), ("x.ba", "xab"), ("x.b.ca", "xab.c"), ("x.b.ca", "xab.ca")] {
+            assert!(verify(&mut partition, theirs, ours, 0), "{theirs} {ours}");
+        }
+        assert!(partition.is_verified());
+    }
+
+    #[test]
+    fn deletion_before_first_copy_is_reported() {
+        let mut partition = Partition::default();
+        assert_eq!(
+            [5, 6].map(|start| partition.observe(bounds(start, 9), Instant::default()).is_ok()),
+            [true, false]
+        );
     }
 }

@@ -237,12 +237,7 @@ impl Copier {
                 break;
             }
         }
-        if let Some(stale) = self
-            .copies
-            .partitions
-            .values()
-            .find(|it| it.has_lagged && it.unmatched.is_stale(it.compared))
-        {
+        if let Some(stale) = self.copies.partitions.values().find(|it| it.needs_new_copy()) {
             warn!(
                 topic = stale.topic.0,
                 "the latest value of a key differs from the source; copying the topic again"

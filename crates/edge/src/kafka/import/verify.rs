@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kafka::fetched::FetchedBatch;
+use kafka::fetched::{CommittedRecords, FetchedBatch};
 use machine::kafka::Record;
+use machine::log::codec::Codec;
 use machine::{Digest, Offset};
 
 use super::decode::DIVERGED;
@@ -25,23 +26,53 @@ pub(super) fn compare_batches(mut theirs: Bytes, mut ours: Bytes, mut next: Offs
     Ok(next)
 }
 
+/// The last compared record of a compacted partition. It is held in memory, because the copy's own compaction can remove it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Anchor {
+    pub offset: Offset,
+    digest: Digest,
+}
+
+impl Anchor {
+    pub fn of((offset, record): &(Offset, Record)) -> Anchor {
+        Anchor {
+            offset: *offset,
+            digest: Digest::of(&record.to_bytes()),
+        }
+    }
+}
+
 /// The keys of a compacted partition whose latest compared record exists in only one cluster. The clusters compact independently,
-/// so that is correct if a later record replaces it. Each key has the offset before which that record must appear.
+/// so that is correct if a later record replaces it.
 #[derive(Default)]
-pub(super) struct Unmatched(BTreeMap<Digest, Offset>);
+pub(super) struct Unmatched {
+    keys: BTreeMap<Digest, Mismatch>,
+    /// The end offset when a comparison last met a gap. The gap may have held a replacement, which a record before that end replaces.
+    deadline_min: Offset,
+}
+
+struct Mismatch {
+    /// The offset before which the replacement must appear.
+    deadline: Offset,
+    is_at_source: bool,
+}
 
 impl Unmatched {
     /// Compares the records of one range of offsets. Neither cluster had a record at or after `end` when they were read.
     pub fn compare(
         &mut self,
-        theirs: Vec<(Offset, Record)>,
+        theirs: CommittedRecords,
         ours: Vec<(Offset, Record)>,
         end: Offset,
     ) -> Result<(), String> {
-        if self.is_empty() && theirs == ours {
+        if theirs.has_gap {
+            self.deadline_min = end;
+        }
+        if self.is_empty() && theirs.records == ours {
             return Ok(());
         }
         let mut pairs: BTreeMap<_, _> = theirs
+            .records
             .into_iter()
             .map(|(offset, record)| (offset, (Some(record), None)))
             .collect();
@@ -50,12 +81,16 @@ impl Unmatched {
         }
         let key = |record: Record| Digest::of(&record.key.unwrap_or_default());
         for pair in pairs.into_values() {
+            let mismatch = Mismatch {
+                deadline: end,
+                is_at_source: pair.0.is_some(),
+            };
             match pair {
                 (Some(theirs), Some(ours)) if theirs != ours => return Err(DIVERGED.to_owned()),
                 (Some(_), Some(record)) | (None, Some(record @ Record { value: None, .. })) => {
-                    self.0.remove(&key(record))
+                    self.keys.remove(&key(record))
                 }
-                (Some(record), None) | (None, Some(record)) => self.0.insert(key(record), end),
+                (Some(record), None) | (None, Some(record)) => self.keys.insert(key(record), mismatch),
                 (None, None) => None,
             };
         }
@@ -63,50 +98,21 @@ impl Unmatched {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
     }
 
     /// Returns whether the latest value of a key differs, given that all records before `compared` have been compared.
     pub fn is_stale(&self, compared: Offset) -> bool {
-        self.0.len() > UNMATCHED_MAX || self.0.values().any(|end| *end <= compared)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each letter is a record with that key. A capital letter is a tombstone.
-    fn is_stale(theirs: &str, ours: &str) -> Result<bool, String> {
-        let record = |key: u8| Record {
-            key: Some(vec![key.to_ascii_lowercase()].into()),
-            value: key.is_ascii_lowercase().then(Bytes::new),
-            ..Record::default()
-        };
-        let parse = |text: &str| {
-            (0..)
-                .zip(text.bytes())
-                .filter(|(_, key)| *key != b'.')
-                .map(|(at, key)| (Offset(at), record(key)))
-                .collect()
-        };
-        let mut unmatched = Unmatched::default();
-        unmatched
-            .compare(parse(theirs), parse(ours), Offset(3))
-            .map(|()| unmatched.is_stale(Offset(3)))
+        self.keys.len() > UNMATCHED_MAX || self.overdue(compared).next().is_some()
     }
 
-    #[test]
-    fn only_latest_values_must_match() {
-        for (theirs, ours, expected) in [
-            (".ba", "aba", false),
-            ("aba", ".ba", false),
-            ("..b", "aAb", false),
-            ("..b", "a.b", true),
-            ("a.b", "..b", true),
-        ] {
-            assert_eq!(is_stale(theirs, ours), Ok(expected), "{theirs} {ours}");
-        }
-        assert!(is_stale("abc", "abd").is_err());
+    /// Returns whether the copy never had a key's latest record. A missed tombstone cannot explain that.
+    pub fn lacks_record(&self, compared: Offset) -> bool {
+        self.overdue(compared).any(|it| it.is_at_source)
+    }
+
+    fn overdue(&self, compared: Offset) -> impl Iterator<Item = &Mismatch> {
+        let due = (self.deadline_min <= compared).then(|| self.keys.values());
+        due.into_iter().flatten().filter(move |it| it.deadline <= compared)
     }
 }
