@@ -119,7 +119,9 @@ impl Feed for Watch {
                 return Ok(None);
             }
             let (applied, updates) = self.poll_updates()?;
-            if !updates.is_empty() {
+            // The other watchers may want an update that this one omits.
+            turn.take_if(|_| updates.is_some());
+            if let Some(updates) = updates.filter(|it| !it.is_empty()) {
                 self.last_sent = self.api.environment.clock.now();
                 return Ok(Some(updates));
             }
@@ -143,8 +145,8 @@ impl Feed for Watch {
 }
 
 impl Watch {
-    /// Returns the applied index, and the encoded records of everything that changed since the previous call.
-    fn poll_updates(&mut self) -> Result<(Index, Bytes), FeedError> {
+    /// Returns the applied index, and the encoded records of the selected kinds if anything has changed since the previous call.
+    fn poll_updates(&mut self) -> Result<(Index, Option<Bytes>), FeedError> {
         // Read the status first, so that the catalog is never older than the reported index.
         let status = status::of_node(&self.api);
         let catalog = self.api.cluster.catalog();
@@ -167,6 +169,9 @@ impl Watch {
             self.changes(&catalog, &mut updates);
             self.sent.catalog = Some(catalog);
         }
+        if updates.is_empty() {
+            return Ok((index, None));
+        }
         let mut out = Vec::new();
         for watched in updates {
             if self.kinds.contains(watched.kind()) {
@@ -177,7 +182,7 @@ impl Watch {
                 self.form.put(index.0, &record, &mut out)?;
             }
         }
-        Ok((index, out.into()))
+        Ok((index, Some(out.into())))
     }
 
     fn applications(&mut self, catalog: &Catalog, updates: &mut Vec<Watched>) {
