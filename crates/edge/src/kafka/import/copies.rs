@@ -62,7 +62,15 @@ impl Copies {
                 let mut partition = known
                     .remove(&key)
                     .filter(|it| it.topic.1 == topic.id)
-                    .unwrap_or_else(|| Partition::new(topic, number, *verified));
+                    .unwrap_or_else(|| {
+                        let mut new = Partition::new(topic, number, *verified);
+                        new.had_diverged = !self.topics.extent(&new.stream).is_empty()
+                            && import
+                                .problems
+                                .get(&copy.source_name)
+                                .is_some_and(|it| it.contains(decode::DIVERGED));
+                        new
+                    });
                 partition.configure(topic, copy);
                 partition.local = self.topics.extent(&partition.stream);
                 self.partitions.insert(key, partition);
@@ -74,6 +82,10 @@ impl Copies {
         self.partitions
             .range((source_name.to_owned(), 0)..=(source_name.to_owned(), u32::MAX))
             .map(|(_, partition)| partition)
+    }
+
+    pub fn interrupt(&mut self) {
+        self.partitions.values_mut().for_each(Partition::interrupt);
     }
 
     /// Lists the source's offsets.

@@ -82,6 +82,8 @@ pub(super) struct Partition {
     is_restarted: bool,
     /// Whether a lag can explain a key that differs. Otherwise, the source has lost records.
     has_lagged: bool,
+    /// Whether an earlier leader has reported a truncation, so that the copy may have the only instance of a record.
+    pub had_diverged: bool,
     faults: [Option<Fault>; 3],
     /// The number of the request that last served each kind of work.
     pub turns: [u64; 3],
@@ -145,7 +147,7 @@ impl Partition {
             self.current_at = Some(now);
         }
         let first = self.local.start.max(remote.start).min(end);
-        if self.compared <= first {
+        if self.compared < first || self.compared == first && !self.unmatched.is_repeating() {
             self.restart_verification(first);
         }
         Ok(())
@@ -223,6 +225,11 @@ impl Partition {
         }
     }
 
+    /// Makes the next comparison check the anchor, because the source may have changed in the meantime.
+    pub fn interrupt(&mut self) {
+        (self.compared_at, self.is_restarted, self.skips_anchor) = (None, false, false);
+    }
+
     fn is_observed(&self, now: Instant) -> bool {
         self.compared_at.is_some_and(|time| now - time < UNOBSERVED_TIME_MIN)
     }
@@ -240,6 +247,7 @@ impl Partition {
         if let Some(anchor) = self.anchor.filter(|it| (offsets.start..next).contains(&it.offset)) {
             match theirs.records.iter().find(|(offset, _)| *offset == anchor.offset) {
                 Some(record) if Anchor::of(record) != anchor => return Err(Failure::Permanent(DIVERGED.to_owned())),
+                None if !theirs.has_gap => return Err(Failure::Permanent(DIVERGED.to_owned())),
                 // The source may have replaced verified records, and then compacted the evidence.
                 None if self.compared < offsets.end && !self.is_observed(now) && !self.is_restarted => {
                     self.restart_verification(self.local.start);
@@ -259,12 +267,14 @@ impl Partition {
 
     pub fn record_comparison(&mut self, next: Offset, now: Instant) -> Result<(), Failure> {
         self.compared_at = Some(now);
-        self.is_restarted &= next < self.local.end;
+
         self.skips_anchor = next <= self.compared && self.compared < self.local.end;
         (self.compared, self.is_anchored) = (self.compared.max(next), true);
-        if self.unmatched.is_empty() {
-            self.verified = self.compared;
+        if let Some(verified) = self.unmatched.end_pass(self.verified, self.compared) {
+            (self.verified, self.compared) = (verified, verified);
+            self.anchor.take_if(|it| it.offset >= verified);
         }
+        self.is_restarted &= self.compared < self.local.end;
         if self.unmatched.is_stale(self.compared) && !self.needs_new_copy() {
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
@@ -274,10 +284,16 @@ impl Partition {
 
     /// Returns whether the copy has keys whose tombstones it may have missed.
     pub fn needs_new_copy(&self) -> bool {
-        self.has_lagged && self.unmatched.is_stale(self.compared) && !self.unmatched.lacks_record(self.compared)
+        self.has_lagged
+            && !self.had_diverged
+            && self.unmatched.is_stale(self.compared)
+            && !self.unmatched.lacks_record(self.compared)
     }
 
     pub fn record(&mut self, work: Work, result: Result<(), Failure>, now: Instant) {
+        if work == Work::List && result.is_err() {
+            self.interrupt();
+        }
         self.is_deferred &= work != Work::Verify;
         let fault = &mut self.faults[work as usize];
         let since = fault.as_ref().map_or(now, |fault| fault.since);
@@ -337,7 +353,7 @@ impl Partition {
 mod tests {
     use super::*;
 
-    /// Each letter is a record with that key, a capital letter is a tombstone, and a dot is a removed record.
+    /// Each letter is a record with that key, a capital letter is a tombstone, a dot is a removed record, and `|` is a marker.
     fn records(text: &str, offsets: Range<Offset>) -> Vec<(Offset, Record)> {
         let record = |key: u8| Record {
             key: Some(vec![key.to_ascii_lowercase()].into()),
@@ -347,7 +363,7 @@ mod tests {
         (0..)
             .map(Offset)
             .zip(text.bytes())
-            .filter(|(at, key)| *key != b'.' && offsets.contains(at))
+            .filter(|(at, key)| key.is_ascii_alphabetic() && offsets.contains(at))
             .map(|(at, key)| (at, record(key)))
             .collect()
     }
@@ -366,12 +382,12 @@ mod tests {
             Instant::default() + Duration::from_secs(second),
             bounds(0, theirs.len() as u64),
         );
-        let next = Offset(ours.len() as u64);
-        partition.local.end = next;
+        partition.local.end = Offset(ours.len() as u64);
         let mut result = partition.observe(remote, now);
         while result.is_ok()
             && let Some(from) = partition.position(Work::Verify, now)
         {
+            let next = partition.local.end.min(Offset(from.0 + 4));
             let page = CommittedRecords {
                 records: records(theirs, from..next),
                 next,
@@ -393,6 +409,8 @@ mod tests {
             ("..b", "a.b", Some(true)),
             ("a.b", "..b", None),
             ("abc", "abd", None),
+            ("ab.x", ".bAx", Some(true)),
+            (".Ab", "..b", Some(true)),
         ] {
             let mut partition = Partition::default();
             assert_eq!(
@@ -440,5 +458,40 @@ mod tests {
             [5, 6].map(|start| partition.observe(bounds(start, 9), Instant::default()).is_ok()),
             [true, false]
         );
+    }
+
+    #[test]
+    fn marker_cannot_replace_the_anchor() {
+        let mut partition = Partition::default();
+        assert!(verify(&mut partition, "abc", "abc", 0));
+        assert!(!verify(&mut partition, "ax|c", "abcc", 0));
+    }
+
+    #[test]
+    fn new_leader_keeps_a_diverged_copy() {
+        assert!(!verify(
+            &mut Partition {
+                had_diverged: true,
+                ..Partition::default()
+            },
+            "a..c",
+            "ab.c",
+            0
+        ));
+    }
+
+    #[test]
+    fn many_unmatched_keys_take_several_passes() {
+        let keys = "abcdefghij";
+        for lost in "abcdefghijz".chars() {
+            let (later, mut partition) = (keys.replace(lost, "x"), Partition::default());
+            let is_equal = verify(
+                &mut partition,
+                &format!("{keys}{later}"),
+                &format!("..........{later}"),
+                0,
+            );
+            assert_eq!([is_equal, partition.is_verified()], [lost == 'z'; 2], "{lost}");
+        }
     }
 }

@@ -108,6 +108,9 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
             }
             Ok(None) if copier.is_busy => {}
             idle => {
+                if idle.is_err() {
+                    copier.copies.interrupt();
+                }
                 errors.record(broker, idle.err()).await;
                 api.environment
                     .sleep(if stage == Stage::Switched {
@@ -230,6 +233,9 @@ impl Copier {
             let began = self.now();
             self.copies.observe().await;
             self.due.offsets = self.after(began, POLL_INTERVAL);
+        }
+        if migration.paused {
+            self.copies.interrupt();
         }
         for _ in 0..COMPARISONS_MAX {
             self.is_busy = !migration.paused && self.copies.verify().await;

@@ -12,8 +12,8 @@ use machine::{Digest, Offset};
 
 use super::decode::DIVERGED;
 
-/// The number of unmatched keys at which a topic is copied again instead.
-const UNMATCHED_MAX: usize = 1_000_000;
+/// The number of unmatched keys above which the records are compared in several passes.
+const UNMATCHED_MAX: usize = if cfg!(test) { 4 } else { 1_000_000 };
 
 /// Compares the batches that both reads have, and returns the offset after them.
 pub(super) fn compare_batches(mut theirs: Bytes, mut ours: Bytes, mut next: Offset) -> Result<Offset, String> {
@@ -49,11 +49,17 @@ pub(super) struct Unmatched {
     keys: BTreeMap<Digest, Mismatch>,
     /// The end offset when a comparison last met a gap. The gap may have held a replacement, which a record before that end replaces.
     deadline_min: Offset,
+    /// The range of keys that this pass tracks. `None` is unbounded.
+    first_key: Option<Digest>,
+    end_key: Option<Digest>,
+    /// The offset that the first of several passes has verified.
+    pass_end: Option<Offset>,
 }
 
 struct Mismatch {
     /// The offset before which the replacement must appear.
     deadline: Offset,
+    /// Whether the record is a value that only the source has.
     is_at_source: bool,
 }
 
@@ -68,7 +74,7 @@ impl Unmatched {
         if theirs.has_gap {
             self.deadline_min = end;
         }
-        if self.is_empty() && theirs.records == ours {
+        if self.keys.is_empty() && theirs.records == ours {
             return Ok(());
         }
         let mut pairs: BTreeMap<_, _> = theirs
@@ -79,22 +85,50 @@ impl Unmatched {
         for (offset, record) in ours {
             pairs.entry(offset).or_default().1 = Some(record);
         }
-        let key = |record: Record| Digest::of(&record.key.unwrap_or_default());
-        for pair in pairs.into_values() {
-            let mismatch = Mismatch {
-                deadline: end,
-                is_at_source: pair.0.is_some(),
-            };
-            match pair {
-                (Some(theirs), Some(ours)) if theirs != ours => return Err(DIVERGED.to_owned()),
-                (Some(_), Some(record)) | (None, Some(record @ Record { value: None, .. })) => {
-                    self.keys.remove(&key(record))
-                }
-                (Some(record), None) | (None, Some(record)) => self.keys.insert(key(record), mismatch),
-                (None, None) => None,
-            };
+        for (theirs, ours) in pairs.into_values() {
+            if theirs.is_some() && ours.is_some() && theirs != ours {
+                return Err(DIVERGED.to_owned());
+            }
+            self.track(theirs.as_ref(), ours.as_ref(), end);
+        }
+        if self.keys.len() > UNMATCHED_MAX {
+            self.end_key = self.keys.keys().nth(UNMATCHED_MAX / 2).copied();
+            self.keys.retain(|key, _| Some(*key) < self.end_key);
         }
         Ok(())
+    }
+
+    fn track(&mut self, theirs: Option<&Record>, ours: Option<&Record>, deadline: Offset) {
+        let key = Digest::of(theirs.or(ours).and_then(|it| it.key.as_deref()).unwrap_or_default());
+        if Some(key) < self.first_key || self.end_key.is_some_and(|end| key >= end) {
+            return;
+        }
+        // The source removes a tombstone only after the values that it deletes.
+        let has_expired = |it: &Record| it.value.is_none() && self.keys.get(&key).is_none_or(|it| !it.is_at_source);
+        if ours.is_some_and(|it| theirs.is_some() || has_expired(it)) {
+            self.keys.remove(&key);
+        } else {
+            let is_at_source = theirs.is_some_and(|it| it.value.is_some());
+            self.keys.insert(key, Mismatch { deadline, is_at_source });
+        }
+    }
+
+    /// Ends the pass if all of its keys match. Returns the offset that is then verified, at which the comparison continues.
+    pub fn end_pass(&mut self, verified: Offset, compared: Offset) -> Option<Offset> {
+        if !self.keys.is_empty() || Some(compared) < self.pass_end {
+            return None;
+        }
+        self.pass_end.get_or_insert(compared);
+        self.first_key = self.end_key.take();
+        if self.first_key.is_some() {
+            Some(verified)
+        } else {
+            self.pass_end.take()
+        }
+    }
+
+    pub fn is_repeating(&self) -> bool {
+        self.pass_end.is_some()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -103,7 +137,7 @@ impl Unmatched {
 
     /// Returns whether the latest value of a key differs, given that all records before `compared` have been compared.
     pub fn is_stale(&self, compared: Offset) -> bool {
-        self.keys.len() > UNMATCHED_MAX || self.overdue(compared).next().is_some()
+        self.overdue(compared).next().is_some()
     }
 
     /// Returns whether the copy never had a key's latest record. A missed tombstone cannot explain that.
