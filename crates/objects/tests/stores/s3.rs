@@ -19,12 +19,7 @@ fn open(url: &str, credentials_file: &Path, key_file: Option<&Path>) -> Arc<dyn 
         instance_credentials: false,
         key_file: key_file.map(Path::to_owned),
     };
-    // By default, the upload to the stopped server would be retried for minutes.
-    let retry = Retry {
-        transfers: Duration::from_secs(5),
-        ..Retry::default()
-    };
-    objects::open_with(&url.parse().unwrap(), &access, retry).unwrap()
+    objects::open(&url.parse().unwrap(), &access).unwrap()
 }
 
 fn assert_unavailable<T: std::fmt::Debug>(result: Result<T, ObjectError>, cause: &str) {
@@ -50,6 +45,17 @@ async fn s3_conforms() {
     missing_bucket_is_not_empty(&server).await;
     dropped_upload_is_aborted(&server).await;
 
+    // By default, the upload to the stopped server would be retried for minutes.
+    let retry = Retry {
+        transfers: Duration::ZERO,
+        ..Retry::default()
+    };
+    let access = Access {
+        credentials_file: Some(credentials),
+        instance_credentials: false,
+        key_file: None,
+    };
+    let root = objects::open_with(&server.url("").parse().unwrap(), &access, retry).unwrap();
     let mut upload = root.upload("lost", 0).await.unwrap();
     drop(server);
     assert_unavailable(upload.write(pattern(PART + 1)).await, "refused");
