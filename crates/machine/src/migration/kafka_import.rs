@@ -338,12 +338,11 @@ impl Machine {
     fn append_imports(&mut self, index: Index, appends: Vec<ImportAppend>, world: &mut World<'_>) -> Result<(), Stop> {
         self.update_import(|import| {
             for append in appends.iter().filter(|append| append.invalidates) {
-                if let Some(verified) = import
-                    .topics
-                    .get_mut(&append.topic)
-                    .and_then(|it| it.verified.get_mut(append.partition as usize))
+                if let Some(topic) = import.topics.get_mut(&append.topic)
+                    && let Some(verified) = topic.verified.get_mut(append.partition as usize)
                 {
                     *verified = Offset(0);
+                    topic.lagged.insert(append.partition);
                 }
             }
         });

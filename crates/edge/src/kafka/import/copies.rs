@@ -57,20 +57,12 @@ impl Copies {
             let Some(topic) = catalog.topics.get(name) else {
                 continue;
             };
-            for (number, verified) in (0..).zip(&copy.verified) {
+            for number in 0..copy.verified.len() as u32 {
                 let key = (copy.source_name.clone(), number);
                 let mut partition = known
                     .remove(&key)
                     .filter(|it| it.topic.1 == topic.id)
-                    .unwrap_or_else(|| {
-                        let mut new = Partition::new(topic, number, *verified);
-                        new.had_diverged = !self.topics.extent(&new.stream).is_empty()
-                            && import
-                                .problems
-                                .get(&copy.source_name)
-                                .is_some_and(|it| it.contains(decode::DIVERGED));
-                        new
-                    });
+                    .unwrap_or_else(|| Partition::new(topic, copy, number));
                 partition.configure(topic, copy);
                 partition.local = self.topics.extent(&partition.stream);
                 self.partitions.insert(key, partition);

@@ -58,8 +58,10 @@ pub(super) struct Partition {
     is_complete: bool,
     pub local: Range<Offset>,
     pub remote: Option<Bounds>,
-    /// The source's offsets when it was first listed.
-    initial: Option<Bounds>,
+    /// The source's start offset when the migration first listed it.
+    pub initial_start: Option<Offset>,
+    /// The source's stable end when this node first listed it.
+    goal: Option<Offset>,
     /// A time and the source's stable end at that time, which the copy has yet to reach.
     pending: Option<(Instant, Offset)>,
     /// The last time as of which the copy is known to have all records.
@@ -81,17 +83,18 @@ pub(super) struct Partition {
     /// Whether a lost anchor has restarted the running verification, whose own anchors may be lost too.
     is_restarted: bool,
     /// Whether a lag can explain a key that differs. Otherwise, the source has lost records.
-    has_lagged: bool,
-    /// Whether an earlier leader has reported a truncation, so that the copy may have the only instance of a record.
-    pub had_diverged: bool,
+    pub has_lagged: bool,
     faults: [Option<Fault>; 3],
     /// The number of the request that last served each kind of work.
     pub turns: [u64; 3],
 }
 
 impl Partition {
-    pub fn new(topic: &Topic, number: u32, verified: Offset) -> Partition {
+    pub fn new(topic: &Topic, copy: &ImportedTopic, number: u32) -> Partition {
+        let verified = copy.verified[number as usize];
         Partition {
+            initial_start: copy.initial_starts.get(number as usize).copied(),
+            has_lagged: copy.lagged.contains(&number),
             topic: (topic.name.clone(), topic.id),
             stream: topic.stream(number),
             number,
@@ -113,18 +116,15 @@ impl Partition {
         let end = self.local.end;
         self.remote = Some(remote);
         if remote.end < end {
-            self.is_anchored = false;
+            (self.is_anchored, self.has_lagged) = (false, false);
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
-        if self.initial.is_none() {
-            // An earlier leader may have restarted the verification.
-            self.has_lagged = self.verified < end;
-        }
-        let initial = *self.initial.get_or_insert(remote);
+        self.goal.get_or_insert(remote.stable);
+        let initial_start = *self.initial_start.get_or_insert(remote.start);
         let next = if self.is_complete || !self.local.is_empty() {
             end
         } else {
-            end.max(initial.start)
+            end.max(initial_start)
         };
         if remote.start > next && !self.is_purged {
             return Err(Failure::Permanent(format!(
@@ -173,6 +173,9 @@ impl Partition {
             }
             Work::Copy if self.faults[Work::Verify as usize].is_none() => (self.local.end, remote.stable),
             Work::Verify if self.is_deferred && self.local.end < remote.stable => return None,
+            Work::Verify if self.unmatched.search.is_some() => {
+                (self.unmatched.search?.max(self.local.start), self.compared)
+            }
             Work::Verify if self.compared < self.local.end || !self.is_anchored => {
                 let repeats = !self.skips_anchor || !self.is_anchored;
                 let last = self
@@ -244,6 +247,10 @@ impl Partition {
         now: Instant,
     ) -> Result<Offset, Failure> {
         let next = theirs.next;
+        if self.unmatched.search.is_some() {
+            self.unmatched.search_in(&theirs.records, &ours);
+            return Ok(next);
+        }
         if let Some(anchor) = self.anchor.filter(|it| (offsets.start..next).contains(&it.offset)) {
             match theirs.records.iter().find(|(offset, _)| *offset == anchor.offset) {
                 Some(record) if Anchor::of(record) != anchor => return Err(Failure::Permanent(DIVERGED.to_owned())),
@@ -266,10 +273,15 @@ impl Partition {
     }
 
     pub fn record_comparison(&mut self, next: Offset, now: Instant) -> Result<(), Failure> {
-        self.compared_at = Some(now);
-
-        self.skips_anchor = next <= self.compared && self.compared < self.local.end;
-        (self.compared, self.is_anchored) = (self.compared.max(next), true);
+        if self.unmatched.search.is_some() {
+            self.compared_at = self.is_observed(now).then_some(now);
+            self.unmatched.advance_search(next, self.compared);
+        } else {
+            self.compared_at = Some(now);
+            self.skips_anchor = next <= self.compared && self.compared < self.local.end;
+            (self.compared, self.is_anchored) = (self.compared.max(next), true);
+            self.unmatched.search_if_due(self.compared);
+        }
         if let Some(verified) = self.unmatched.end_pass(self.verified, self.compared) {
             (self.verified, self.compared) = (verified, verified);
             self.anchor.take_if(|it| it.offset >= verified);
@@ -284,16 +296,15 @@ impl Partition {
 
     /// Returns whether the copy has keys whose tombstones it may have missed.
     pub fn needs_new_copy(&self) -> bool {
-        self.has_lagged
-            && !self.had_diverged
-            && self.unmatched.is_stale(self.compared)
-            && !self.unmatched.lacks_record(self.compared)
+        self.has_lagged && self.unmatched.is_stale(self.compared) && !self.unmatched.lacks_record(self.compared)
     }
 
     pub fn record(&mut self, work: Work, result: Result<(), Failure>, now: Instant) {
         if work == Work::List && result.is_err() {
             self.interrupt();
         }
+        // After a truncation, the copy may have the only instance of a record, and must not be discarded.
+        self.has_lagged &= !matches!((work, &result), (Work::Verify, Err(Failure::Permanent(_))));
         self.is_deferred &= work != Work::Verify;
         let fault = &mut self.faults[work as usize];
         let since = fault.as_ref().map_or(now, |fault| fault.since);
@@ -334,7 +345,7 @@ impl Partition {
     }
 
     pub fn has_reached_goal(&self) -> bool {
-        self.initial.is_some_and(|initial| self.verified >= initial.stable)
+        self.goal.is_some_and(|goal| self.verified >= goal)
     }
 
     /// Returns whether this node has compared the end of the copy with the source.
@@ -409,15 +420,25 @@ mod tests {
             ("..b", "a.b", Some(true)),
             ("a.b", "..b", None),
             ("abc", "abd", None),
-            ("ab.x", ".bAx", Some(true)),
-            (".Ab", "..b", Some(true)),
+            ("ab.x", ".bAx", None),
+            ("ab.x", "abAx", None),
+            ("abcdef.x", "abcdefAx", None),
+            ("ab.a", "abAa", Some(false)),
+            ("aA.b", "aAAb", Some(false)),
+            (".Ab", "..b", Some(false)),
+            ("aAb", "..b", Some(false)),
+            ("aAb", "a.b", Some(true)),
         ] {
-            let mut partition = Partition::default();
+            let mut partition = Partition {
+                has_lagged: true,
+                ..Partition::default()
+            };
             assert_eq!(
                 verify(&mut partition, theirs, ours, 0).then(|| partition.needs_new_copy()),
                 expected,
                 "{theirs} {ours}"
             );
+            assert_eq!(partition.is_verified(), expected == Some(false), "{theirs} {ours}");
         }
     }
 
@@ -468,16 +489,15 @@ mod tests {
     }
 
     #[test]
-    fn new_leader_keeps_a_diverged_copy() {
-        assert!(!verify(
-            &mut Partition {
-                had_diverged: true,
-                ..Partition::default()
-            },
-            "a..c",
-            "ab.c",
-            0
-        ));
+    fn copy_without_lag_is_never_discarded() {
+        assert!(!verify(&mut Partition::default(), "a..c", "ab.c", 0));
+    }
+
+    #[test]
+    fn lost_tombstone_of_verified_value_is_reported() {
+        let mut partition = Partition::default();
+        assert!(verify(&mut partition, "abcdef", "abcdef", 0));
+        assert!(!verify(&mut partition, "abcdef.x", ".bcdefAx", 0));
     }
 
     #[test]

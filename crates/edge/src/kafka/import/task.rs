@@ -73,6 +73,7 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
         inventory: Inventory::default(),
         due: Schedule::default(),
         is_busy: false,
+        groups_error: None,
     };
     while is_responsible(broker) && broker.cluster.status().term == term {
         let catalog = broker.cluster.catalog();
@@ -102,7 +103,7 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
                     Decision::Refused { code: STALE, .. } => break,
                     // The switch reports why offsets cannot be copied.
                     Decision::Refused { reason, .. } if !is_optional => return Err(reason),
-                    _ if is_append => errors.record(broker, None).await,
+                    _ if is_append => errors.record(broker, copier.groups_error.clone()).await,
                     _ => {}
                 }
             }
@@ -111,7 +112,9 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
                 if idle.is_err() {
                     copier.copies.interrupt();
                 }
-                errors.record(broker, idle.err()).await;
+                errors
+                    .record(broker, idle.err().or_else(|| copier.groups_error.clone()))
+                    .await;
                 api.environment
                     .sleep(if stage == Stage::Switched {
                         REPORT_INTERVAL
@@ -192,6 +195,8 @@ struct Copier {
     due: Schedule,
     /// Whether further comparisons may be due.
     is_busy: bool,
+    /// The reason why the last read of the groups has failed. It does not stop the copy.
+    groups_error: Option<String>,
 }
 
 impl Copier {
@@ -285,7 +290,16 @@ impl Copier {
                     .find_map(|it| it.problem(now))
                     .map(|problem| (topic.source_name.clone(), problem)),
             );
+            for partition in partitions.clone() {
+                if !partition.has_lagged {
+                    topic.lagged.remove(&partition.number);
+                }
+                if topic.initial_starts.len() == partition.number as usize {
+                    topic.initial_starts.extend(partition.initial_start);
+                }
+            }
             if problems.contains_key(&topic.source_name) {
+                topics.extend((topic != *recorded).then(|| (name.clone(), topic)));
                 continue;
             }
             topic.verified = partitions.clone().map(|it| it.verified).collect();
@@ -317,10 +331,17 @@ impl Copier {
         report.topics = self.inventory.targets();
         report.topics.retain(|name, _| !import.problems.contains_key(name));
         let read = groups::read(&self.api, &mut self.copies.source, catalog, &mut report).await;
-        self.due.groups = self.now() + GROUPS_INTERVAL;
-        let mut offsets = read
-            .inspect_err(|error| warn!(error, "cannot read the groups of the Kafka source"))
-            .ok()?;
+        self.due.groups = self.now()
+            + if read.is_ok() {
+                GROUPS_INTERVAL
+            } else {
+                INVENTORY_INTERVAL
+            };
+        self.groups_error = read
+            .as_ref()
+            .err()
+            .map(|error| format!("the group offsets cannot be read: {error}"));
+        let mut offsets = read.ok()?;
         let (consumers, topics) = (self.api.cluster.consumers(), self.api.topics.as_ref()?);
         offsets.retain(|group, offsets| {
             offsets.retain_mut(|it| {
@@ -338,7 +359,7 @@ impl Copier {
 
     /// Looks for records that have reached the source since the switch.
     async fn watch(&mut self, import: &KafkaImport) -> Result<Option<ImportStep>, String> {
-        self.is_busy = false;
+        (self.is_busy, self.groups_error) = (false, None);
         if self.now() < self.due.report {
             return Ok(None);
         }

@@ -54,13 +54,23 @@ pub(super) struct Unmatched {
     end_key: Option<Digest>,
     /// The offset that the first of several passes has verified.
     pass_end: Option<Offset>,
+    /// The position of the search for the values that unmatched tombstones delete. The comparison waits for it.
+    pub search: Option<Offset>,
 }
 
 struct Mismatch {
     /// The offset before which the replacement must appear.
     deadline: Offset,
-    /// Whether the record is a value that only the source has.
+    /// Whether the source, rather than the copy, has the value that the other cluster lacks.
     is_at_source: bool,
+    /// The offset of the record, if it is a tombstone. It may just have expired in the other cluster, together with the key's values.
+    tombstone: Option<Offset>,
+    /// Whether the search has found that the other cluster's latest record up to the tombstone is a value.
+    has_value: bool,
+}
+
+fn key_of(record: &Record) -> Digest {
+    Digest::of(record.key.as_deref().unwrap_or_default())
 }
 
 impl Unmatched {
@@ -85,11 +95,11 @@ impl Unmatched {
         for (offset, record) in ours {
             pairs.entry(offset).or_default().1 = Some(record);
         }
-        for (theirs, ours) in pairs.into_values() {
+        for (offset, (theirs, ours)) in pairs {
             if theirs.is_some() && ours.is_some() && theirs != ours {
                 return Err(DIVERGED.to_owned());
             }
-            self.track(theirs.as_ref(), ours.as_ref(), end);
+            self.track(offset, theirs.as_ref(), ours.as_ref(), end);
         }
         if self.keys.len() > UNMATCHED_MAX {
             self.end_key = self.keys.keys().nth(UNMATCHED_MAX / 2).copied();
@@ -98,18 +108,55 @@ impl Unmatched {
         Ok(())
     }
 
-    fn track(&mut self, theirs: Option<&Record>, ours: Option<&Record>, deadline: Offset) {
-        let key = Digest::of(theirs.or(ours).and_then(|it| it.key.as_deref()).unwrap_or_default());
+    fn track(&mut self, offset: Offset, theirs: Option<&Record>, ours: Option<&Record>, deadline: Offset) {
+        let Some(record) = theirs.or(ours) else { return };
+        let key = key_of(record);
         if Some(key) < self.first_key || self.end_key.is_some_and(|end| key >= end) {
             return;
         }
-        // The source removes a tombstone only after the values that it deletes.
-        let has_expired = |it: &Record| it.value.is_none() && self.keys.get(&key).is_none_or(|it| !it.is_at_source);
-        if ours.is_some_and(|it| theirs.is_some() || has_expired(it)) {
+        if theirs.is_some() && ours.is_some() {
             self.keys.remove(&key);
         } else {
-            let is_at_source = theirs.is_some_and(|it| it.value.is_some());
-            self.keys.insert(key, Mismatch { deadline, is_at_source });
+            let (is_at_source, tombstone) = (
+                theirs.is_some() == record.value.is_some(),
+                record.value.is_none().then_some(offset),
+            );
+            self.keys.insert(
+                key,
+                Mismatch {
+                    deadline,
+                    is_at_source,
+                    tombstone,
+                    has_value: false,
+                },
+            );
+        }
+    }
+
+    /// Starts the search if no later record has replaced an unmatched tombstone.
+    pub fn search_if_due(&mut self, compared: Offset) {
+        if self.overdue(compared).any(|it| it.tombstone.is_some()) {
+            self.search = Some(Offset(0));
+        }
+    }
+
+    pub fn search_in(&mut self, theirs: &[(Offset, Record)], ours: &[(Offset, Record)]) {
+        for (is_source, records) in [(true, theirs), (false, ours)] {
+            for (offset, record) in records {
+                if let Some(mismatch) = self.keys.get_mut(&key_of(record))
+                    && mismatch.is_at_source == is_source
+                    && Some(*offset) <= mismatch.tombstone
+                {
+                    mismatch.has_value = record.value.is_some();
+                }
+            }
+        }
+    }
+
+    pub fn advance_search(&mut self, next: Offset, compared: Offset) {
+        self.search = Some(next).filter(|next| *next < compared);
+        if self.search.is_none() {
+            self.keys.retain(|_, it| it.tombstone.take().is_none() || it.has_value);
         }
     }
 
@@ -137,10 +184,10 @@ impl Unmatched {
 
     /// Returns whether the latest value of a key differs, given that all records before `compared` have been compared.
     pub fn is_stale(&self, compared: Offset) -> bool {
-        self.overdue(compared).next().is_some()
+        self.search.is_none() && self.overdue(compared).next().is_some()
     }
 
-    /// Returns whether the copy never had a key's latest record. A missed tombstone cannot explain that.
+    /// Returns whether the source has a value that the copy lacks or has deleted. A missed tombstone cannot explain that.
     pub fn lacks_record(&self, compared: Offset) -> bool {
         self.overdue(compared).any(|it| it.is_at_source)
     }

@@ -92,6 +92,10 @@ pub struct ImportedTopic {
     pub is_complete: bool,
     /// The sum of the source's end offsets.
     pub total: u64,
+    /// For each partition, the source's start offset when it was first listed. Later deletions are reported.
+    pub initial_starts: Vec<Offset>,
+    /// The partitions that may have missed a tombstone. In any other, a key that differs means that the source has lost records.
+    pub lagged: BTreeSet<u32>,
 }
 
 record!(ImportedTopic {
@@ -99,7 +103,9 @@ record!(ImportedTopic {
     source_id,
     verified,
     is_complete,
-    total
+    total,
+    initial_starts,
+    lagged
 });
 
 /// The offsets to set or delete, by group.

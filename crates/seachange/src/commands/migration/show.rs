@@ -94,7 +94,8 @@ fn kafka_lines(details: &MigrationStatus, kafka: &KafkaMigrationState) -> Vec<St
     ];
     if details.resynchronizations > 0 {
         lines.push(format!(
-            "  topics that were copied again after a missed tombstone: {}",
+            "  topics that were copied again after a missed tombstone: {}. If that recurs, raise the rate, or \
+             delete.retention.ms at the source",
             details.resynchronizations
         ));
     }
