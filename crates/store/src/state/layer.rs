@@ -1,4 +1,3 @@
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
@@ -10,6 +9,9 @@ use super::arena::Arena;
 use super::backend::Write;
 use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
 use crate::limits::{STATE_MERGE_RATIO, STATE_ROW_OVERHEAD_BYTES};
+
+/// The number of key parts by which rows are sorted before whole keys are compared.
+const SORT_ROUNDS: usize = 4;
 
 /// A row with its hash, which is needed when the row is replaced.
 pub(super) type Hashed = (Row, RowHash);
@@ -178,7 +180,8 @@ impl Order {
         // Scans wait for this update, and the apply loop may wait for the scans, so the update must be fast. Many new
         // rows are sorted and merged, which avoids an allocation per row, but copies all positions.
         if rows.len() - known > (known / STATE_MERGE_RATIO).max(1) {
-            self.early = merge(rows, &self.early, &in_order(rows, self.early.len()));
+            let added = in_order(rows, self.early.len());
+            merge(rows, &mut self.early, &added);
             self.late.clear();
         } else {
             let late = rows.iter().enumerate().skip(known);
@@ -189,46 +192,56 @@ impl Order {
 }
 
 /// Returns the positions from `from` on, sorted by key.
-///
-/// The keys are scattered in memory, and most share a prefix. The 16 bytes after the common prefix are therefore copied
-/// and compared first.
 fn in_order(rows: &Entries, from: usize) -> Vec<usize> {
-    let keys = || rows.iter().skip(from).map(|(full_key, _)| full_key);
-    let first = keys().next().map(|full_key| full_key.to_vec()).unwrap_or_default();
-    let common = keys().fold(first.len(), |common, full_key| {
-        common_prefix_len(&first[..common], full_key)
-    });
-    let mut positions: Vec<(u128, usize)> = keys()
-        .zip(from..)
-        .map(|(full_key, position)| (sort_prefix(full_key, common), position))
-        .collect();
-    // The stable sort takes advantage of ascending runs, which bulk writes produce.
-    positions.sort_by(|one, other| match one.0.cmp(&other.0) {
-        Ordering::Equal => key_at(rows, one.1).cmp(&key_at(rows, other.1)),
-        order => order,
-    });
+    let mut positions: Vec<_> = (from..rows.len()).map(|position| (0, position)).collect();
+    sort(rows, &mut positions, SORT_ROUNDS);
     positions.into_iter().map(|(_, position)| position).collect()
 }
 
-/// Merges two lists of positions that are sorted by key. It compares few keys if the added ones are close together.
-fn merge(rows: &Entries, mut rest: &[usize], added: &[usize]) -> Vec<usize> {
-    let mut merged = Vec::with_capacity(rest.len() + added.len());
-    for position in added {
+/// Sorts positions by key.
+///
+/// The keys are scattered in memory, and most share a prefix. Each round therefore copies and compares the 16 bytes after the common
+/// prefix, and leaves ties to the next round.
+fn sort(rows: &Entries, positions: &mut [(u128, usize)], rounds: usize) {
+    let key = |position| key_at(rows, position).unwrap_or_default();
+    if rounds == 0 || positions.len() < 8 {
+        return positions.sort_by_key(|(_, position)| key(*position));
+    }
+    let mut common = key(positions[0].1);
+    for (_, position) in &*positions {
+        common = &common[..common_prefix_len(common, key(*position))];
+    }
+    for (prefix, position) in &mut *positions {
+        *prefix = sort_prefix(key(*position), common.len());
+    }
+    // The stable sort takes advantage of ascending runs, which bulk writes produce.
+    positions.sort_by_key(|(prefix, _)| *prefix);
+    for ties in positions
+        .chunk_by_mut(|one, next| one.0 == next.0)
+        .filter(|ties| ties.len() > 1)
+    {
+        sort(rows, ties, rounds - 1);
+    }
+}
+
+/// Merges two lists of positions that are sorted by key, from the end. It compares few keys if the added ones are close together.
+fn merge(rows: &Entries, merged: &mut Vec<usize>, added: &[usize]) {
+    let (mut rest, mut distance) = (merged.len(), 0);
+    merged.resize(rest + added.len(), 0);
+    for (earlier, position) in added.iter().enumerate().rev() {
         let key = key_at(rows, *position);
         let is_before = |other: &usize| key_at(rows, *other) < key;
-        // Search exponentially, because the place is usually near.
-        let mut end = 1;
-        while rest.get(end - 1).is_some_and(is_before) {
-            end *= 2;
+        // Most comparisons miss the CPU's cache, so the exponential search starts at the recent distance between added keys.
+        let (mut end, mut step) = (rest, distance + 1);
+        while end >= step && !is_before(&merged[end - step]) {
+            (end, step) = (end - step, step * 2);
         }
-        let start = end / 2;
-        let count = start + rest[start..rest.len().min(end - 1)].partition_point(is_before);
-        merged.extend_from_slice(&rest[..count]);
-        merged.push(*position);
-        rest = &rest[count..];
+        let start = (end + 1).saturating_sub(step);
+        let count = start + merged[start..end].partition_point(is_before);
+        merged.copy_within(count..rest, count + earlier + 1);
+        merged[count + earlier] = *position;
+        (rest, distance) = (count, (3 * distance + rest - count) / 4);
     }
-    merged.extend_from_slice(rest);
-    merged
 }
 
 fn key_at(rows: &Entries, position: usize) -> Option<&[u8]> {

@@ -123,21 +123,24 @@ fn companions(
     separates: bool,
 ) -> lsm_tree::Result<Vec<InternalValue>> {
     let mut companions = Vec::new();
-    for (table, key, row) in batch {
-        match row {
-            Some(row) if separates && is_large(row) => {
-                let footprint = Footprint::of(*table, key, row).to_bytes();
-                companions.push(InternalValue::from_components(
-                    companion_key(*table, key),
-                    footprint,
-                    sequence,
-                    ValueType::Value,
-                ));
+    for writes in batch.chunk_by(|one, next| one.0 == next.0) {
+        let may_have_companion = writes.iter().any(|(.., row)| row.is_none()) && version.has_companions(writes[0].0)?;
+        for (table, key, row) in writes {
+            match row {
+                Some(row) if separates && is_large(row) => {
+                    let footprint = Footprint::of(*table, key, row).to_bytes();
+                    companions.push(InternalValue::from_components(
+                        companion_key(*table, key),
+                        footprint,
+                        sequence,
+                        ValueType::Value,
+                    ));
+                }
+                None if may_have_companion && version.entry(&companion_key(*table, key), 0)?.is_some() => {
+                    companions.push(InternalValue::new_tombstone(companion_key(*table, key), sequence));
+                }
+                Some(_) | None => {}
             }
-            None if version.entry(&companion_key(*table, key), 0)?.is_some() => {
-                companions.push(InternalValue::new_tombstone(companion_key(*table, key), sequence));
-            }
-            Some(_) | None => {}
         }
     }
     Ok(companions)

@@ -113,6 +113,14 @@ impl Version {
         MvccStream::new(Merger::new(runs.collect()))
     }
 
+    /// Returns whether a row of `table` has, or has had, a companion in these files.
+    pub(super) fn has_companions(&self, table: TableId) -> lsm_tree::Result<bool> {
+        let prefix = companion_key(table, &[]);
+        let bounds = (Bound::Included(Slice::from(&prefix[..])), Bound::Unbounded);
+        let first = self.range(&bounds).next().transpose()?;
+        Ok(first.is_some_and(|entry| entry.key.user_key.starts_with(&prefix)))
+    }
+
     pub(super) fn walk(
         &self,
         table: TableId,
