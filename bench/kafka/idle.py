@@ -15,6 +15,7 @@ from protocol import FETCH, PRODUCE, batch, frame, receive, sized
 
 COUNTER = Path(__file__).resolve().parents[2] / "apps/counter-wat"
 OFFSET_COMMIT = 8
+DELETE_RECORDS = 21
 PARTITIONS = 20
 
 
@@ -36,18 +37,20 @@ class Client:
         node.run("app", "install", COUNTER)
         for name, count in (("busy", 5001), ("idle", PARTITIONS)):
             node.run("topic", "create", name, f"--partitions={count}", "--config=cleanup.policy=compact")
+        node.run("topic", "create", "flat", "--partitions=3001")
         node.run("access", "begin", "--data", node.data, "--write", token := node.data.with_name("token"))
         self.headers = {"Authorization": f"Bearer {token.read_text().strip()}", "Content-Type": "application/json"}
 
-    def call(self, api: int, version: int, body: bytes) -> None:
+    def call(self, api: int, version: int, body: bytes, skipped: int = 0) -> None:
         self.kafka.sendall(frame(api, version, body))
         response = receive(self.kafka, int.from_bytes(receive(self.kafka, 4)))
-        assert unpack_from(">h", response, 8 + len(topic("busy", []))) == (0,), response
+        assert unpack_from(">h", response, 8 + skipped + len(topic("busy", []))) == (0,), response
 
-    def request(self, method: str, path: str, body: object) -> None:
+    def request(self, method: str, path: str, body: object) -> bytes:
         self.http.request(method, path, json.dumps(body).encode(), self.headers)
         text = (response := self.http.getresponse()).read()
         assert response.status < 300, text
+        return text
 
     def commit(self, number: int) -> None:
         offsets = [pack(">iqh", partition, 0, 0) for partition in range(PARTITIONS)]
@@ -67,6 +70,15 @@ class Client:
 
     def role(self, number: int) -> None:
         self.request("PUT", f"/v1/roles/r{number}", {"grants": ["see"]})
+
+    def revoked_token(self, number: int) -> None:
+        created = self.request("POST", "/v1/tokens", {"principal": f"p{number}", "roles": ["client"]})
+        self.request("DELETE", f"/v1/tokens/{json.loads(created)['id']}", {})
+
+    def trim(self, number: int) -> None:
+        partition = pack(">i", number)
+        self.call(PRODUCE, 8, pack(">hhi", -1, -1, 60_000) + topic("flat", [partition + self.record]))
+        self.call(DELETE_RECORDS, 0, topic("flat", [partition + pack(">q", -1)]) + pack(">i", 60_000), skipped=12)
 
     def application(self, number: int) -> None:
         manifest = Path(shutil.copytree(COUNTER, self.node.data.with_name(f"app{number}")), "manifest.toml")
@@ -93,6 +105,9 @@ CASES: dict[str, tuple[Operation, Operation, int, int]] = {
     "Waiting Kafka consumers": (Client.fetcher, Client.produce, 20, 200),
     "Tokens": (Client.token, Client.command, 100, 1000),
     "Roles": (Client.role, Client.command, 100, 1000),
+    "Tokens, while one is replaced": (Client.token, Client.revoked_token, 100, 1000),
+    "Roles, while one is changed": (Client.role, Client.role, 100, 1000),
+    "Trimmed partitions": (Client.trim, Client.trim, 300, 3000),
     "Stream consumers": (Client.consumer, Client.consumer, 90, 900),
     "Applications": (Client.application, Client.command, 10, 100),
     "Watchers": (Client.watcher, Client.command, 20, 200),

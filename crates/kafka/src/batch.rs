@@ -298,6 +298,8 @@ fn encode_with(records: &[(Offset, Record)], sequenced: Option<Sequenced>, attri
         ..Header::EMPTY
     };
     let mut out = header.to_bytes().to_vec();
+    let parts = records.iter().flat_map(|(_, it)| it.key.iter().chain(&it.value));
+    out.reserve(parts.map(|part| part.len() + size_of::<u64>()).sum());
     for (offset, record) in records {
         put_record(
             record.time.0.wrapping_sub(first.time.0) as i64,
@@ -330,7 +332,11 @@ pub fn encode_page(page: Vec<(Offset, Option<Record>)>, is_append_time: bool) ->
         };
         let (batch, later) = rest.split_at(rest.iter().take_while(fits).count());
         let attributes = if is_append_time { Header::APPEND_TIME } else { 0 };
-        out.extend_from_slice(&encode_with(batch, None, attributes));
+        let encoded = encode_with(batch, None, attributes);
+        if batch.len() == records.len() && skipped.is_none() {
+            return encoded;
+        }
+        out.extend_from_slice(&encoded);
         rest = later;
     }
     // A marker advances the consumer's position past the skipped offsets. No record refers to its producer.

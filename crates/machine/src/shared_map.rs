@@ -31,6 +31,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.0.get_mut(key)
     }
 
+    pub(crate) fn retain_keys(&mut self, is_retained: impl Fn(&K) -> bool) {
+        for key in self.0.clone().keys().filter(|key| !is_retained(key)) {
+            self.0.remove_mut(key);
+        }
+    }
+
     /// Changes the value of `key`, which starts as the default.
     pub(crate) fn update<'k, T>(&mut self, key: &'k str, change: impl FnOnce(&mut V) -> T) -> T
     where
@@ -64,5 +70,13 @@ impl<K: Ord, V> Default for SharedMap<K, V> {
 impl<K: Ord, V> FromIterator<(K, V)> for SharedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         SharedMap(entries.into_iter().collect())
+    }
+}
+
+impl<K: Ord, V> Extend<(K, V)> for SharedMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        entries
+            .into_iter()
+            .for_each(|(key, value)| self.0.insert_mut(key, value));
     }
 }

@@ -80,12 +80,13 @@ const RESTRICTED_CRATES: [(&str, &[&str]); 9] = [
 ];
 
 /// The complete list of allowed dependencies of `machine`. None of them uses a clock, socket, file or thread.
-const MACHINE_MAY_USE: [&str; 7] = [
+const MACHINE_MAY_USE: [&str; 8] = [
     "bytes",
     "record-batch",
     "rpds",
     "serde_json",
     "sha2",
+    "smallvec",
     "thiserror",
     "xxhash-rust",
 ];

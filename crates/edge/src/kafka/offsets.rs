@@ -173,9 +173,8 @@ impl Connection {
     fn offsets_of(&self, query: GroupQuery, requires_stable: bool, code: Code) -> GroupOffsets {
         let (broker, name) = (&self.broker, &query.group);
         // Read the open transactions first. If one of them commits in the meantime, the offsets then include it.
-        let open = broker.topics.state().1.open_transactions;
-        let staged = open.values().filter(|_| requires_stable);
-        let staged = staged.filter_map(|transaction| transaction.offsets.get(name)).flatten();
+        let state = broker.topics.state().1;
+        let staged = state.staged_offsets(name).filter(|_| requires_stable);
         let unstable: BTreeSet<_> = staged
             .map(|it| (it.committed.topic.as_str(), it.committed.partition))
             .collect();

@@ -1,9 +1,10 @@
 //! DescribeProducers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kafka::messages::{ActiveProducer, ByTopic, DescribeProducers, DescribeProducersResponse, PartitionProducers};
-use machine::kafka::{Code, KafkaError, PartitionProducer};
+use machine::kafka::{Code, KafkaError, PartitionProducer, ProducerQuery};
 
 use super::connection::{Connection, find};
 use super::fetch::read_error_code;
@@ -52,9 +53,17 @@ impl Connection {
 }
 
 impl Broker {
-    /// Returns an entry for each requested partition. The rows are ordered by producer, so one pass serves the whole request.
+    /// Returns an entry for each requested partition.
     async fn producers_of<'t>(&self, requested: &'t ByTopic<u32>) -> Result<Producers<'t>, KafkaError> {
-        self.fresh().await?;
+        let catalog = self.fresh().await?;
+        let existing = flat(requested)
+            .into_iter()
+            .filter(|(topic, partition)| find(&catalog, topic, **partition).is_ok());
+        let partitions = Arc::new(
+            existing
+                .map(|(topic, partition)| (topic.to_owned(), *partition))
+                .collect(),
+        );
         let (mut found, mut next) = (Producers::new(), Some(Vec::new()));
         for (topic, partition) in flat(requested) {
             found.entry(topic).or_default().insert(*partition, Vec::new());
@@ -62,7 +71,10 @@ impl Broker {
         while let Some(cursor) = next {
             let page = self
                 .topics
-                .producers(cursor)
+                .producers(ProducerQuery {
+                    partitions: Arc::clone(&partitions),
+                    cursor,
+                })
                 .await
                 .map_err(|error| read_error_code(&error))?;
             next = page.1;

@@ -45,7 +45,7 @@ async fn readable(connections_max: u32) -> TestEdge {
 fn lag(served: &TestEdge) {
     served.fake.change_with(|state| {
         let mut later = state.catalog.clone();
-        later.cluster.access.assignments.clear();
+        later.cluster.access.assignments = Default::default();
         state.caught_up = Some(later);
     });
 }
@@ -198,8 +198,15 @@ async fn failed_sign_ins_are_counted_by_reason() {
     let served = readable(64).await;
     served.fake.change_with(|state| {
         state.catalog = with_bob(state.catalog.clone(), &expired, &["reader"]);
-        for token in state.catalog.cluster.access.tokens.values_mut() {
-            token.expires = Some(TimeMs(1));
+        let tokens = &mut state.catalog.cluster.access.tokens;
+        for (id, token) in tokens.clone().iter() {
+            tokens.insert(
+                *id,
+                machine::Token {
+                    expires: Some(TimeMs(1)),
+                    ..token.clone()
+                },
+            );
         }
         state.catalog = with_bob(state.catalog.clone(), &valid, &["reader"]);
     });

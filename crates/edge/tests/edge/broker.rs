@@ -44,7 +44,10 @@ impl<F: Fn() -> State + Send + Sync> Topics for Groups<F> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn producers(&self, _: Vec<u8>) -> Pending<'_, Result<machine::kafka::ProducerPage, ReadError>> {
+    fn producers(
+        &self,
+        _: machine::kafka::ProducerQuery,
+    ) -> Pending<'_, Result<machine::kafka::ProducerPage, ReadError>> {
         Box::pin(async { Ok((Vec::new(), None)) })
     }
 

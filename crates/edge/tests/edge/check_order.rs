@@ -116,11 +116,11 @@ async fn each_request_is_authenticated_again() {
     }
     served.fake.change_with(|state| {
         assert_ne!(state.requests[0].caller, state.requests[1].caller);
-        state.catalog.cluster.access.assignments.clear();
+        state.catalog.cluster.access.assignments = Default::default();
     });
     assert_has(&send(&tokens[1]).await, &["permission_denied"]);
     served
         .fake
-        .change_with(|state| state.catalog.cluster.access.tokens.clear());
+        .change_with(|state| state.catalog.cluster.access.tokens = Default::default());
     assert_has(&send(&tokens[1]).await, &["unauthenticated"]);
 }

@@ -41,7 +41,7 @@ impl Machine {
             machine.comparison = Arc::new(comparison);
         }
         if let Some(starts) = system_row(rows, STARTS_KEY)? {
-            machine.starts = Arc::new(starts);
+            machine.starts = starts;
         }
         if let Some((tables, digests)) = system_row(rows, TABLE_DIGESTS_KEY)? {
             (machine.tracking.tables, machine.tracking.digests) = (Arc::new(tables), digests);

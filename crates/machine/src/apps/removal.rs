@@ -139,8 +139,8 @@ impl Machine {
             let _ = self.consumers.remove(stream, consumer);
             self.unpin(stream, consumer);
         }
-        if !ends.is_empty() {
-            self.stream_starts_mut().extend(ends);
+        for (stream, end) in ends {
+            self.set_stream_start(stream, end);
         }
         self.usage.forget(name);
         let catalog = self.catalog_mut();

@@ -32,6 +32,10 @@ pub(super) enum Expiry {
         stream: String,
         before: Offset,
     },
+    /// The next page of the producers that are older than their index.
+    UnindexedProducers {
+        from: bytes::Bytes,
+    },
 }
 variants!(Expiry {
     1 Producer { id },
@@ -40,6 +44,7 @@ variants!(Expiry {
     4 Stream { stream },
     5 Transaction { id },
     6 Aborted { stream, before },
+    7 UnindexedProducers { from },
 });
 
 impl Expiry {
@@ -134,10 +139,8 @@ impl ApplyContext<'_, '_> {
                 Expiry::Tombstone { stream, offset } => self.expire_tombstone(stream, offset)?,
                 Expiry::Transaction { id } => self.expire_transactional_id(id)?,
                 Expiry::Aborted { stream, before } => self.expire_aborted(&stream, before)?,
-                Expiry::Stream { stream } => {
-                    self.machine.position.streams.remove(&stream);
-                    self.machine.stream_starts_mut().remove(&stream);
-                }
+                Expiry::Stream { stream } => self.machine.remove_stream(stream),
+                Expiry::UnindexedProducers { from } => self.backfill_producers(&from)?,
             }
         }
         self.machine.kafka.expiry_next = expiry_next(&*self.world.txn)?;

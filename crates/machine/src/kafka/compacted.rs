@@ -4,18 +4,20 @@
 //! A transaction's marker is a row too. Compaction stops at the first open transaction, deletes aborted records, and
 //! turns committed ones into ordinary records. It can then treat the marker like a tombstone.
 
+use smallvec::SmallVec;
+
 use super::cleaning::Expiry;
 use super::model::state::Extent;
 use super::newest::{Newest, RecordSummary};
-use super::rows::{Kind, Page, number_in, scan};
+use super::rows::{Kind, Page, number_in};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic, TransactionRole, aborted};
-use crate::log::codec::Codec;
+use crate::log::codec::{Codec, Reader};
 use crate::migration::model::topics::CopiedRecord;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Catalog, Digest, Feature, Offset, Row, StateError, StateRead, TimeMs, variants};
+use crate::{Catalog, Digest, Feature, Offset, StateError, StateRead, TimeMs, variants};
 
-/// The usual size of a row without its key, value and headers.
-const ROW_OVERHEAD_BYTES: usize = 32;
+/// The key of a row that is written for every record. It rarely needs an allocation.
+type Key = SmallVec<[u8; 128]>;
 
 /// The stored form of a record. The variant number is the format version.
 pub(super) enum Stored {
@@ -133,9 +135,26 @@ pub(super) fn stored(
     from: Offset,
     page: Page,
 ) -> Result<Vec<CopiedRecord>, StateError> {
-    let prefix = Kind::Record.key(&[stream.as_bytes(), &[0]]);
-    let found = scan::<Stored>(rows, &prefix, &from.0.to_be_bytes(), page)?.into_iter();
-    Ok(found.map(|(rest, row)| row.at(Offset(number_in(&rest)))).collect())
+    let (start, end) = (record_key(stream, from), Kind::Record.key(&[stream.as_bytes(), &[1]]));
+    // The records of one reader share an allocation.
+    let (mut documents, mut found) = (Vec::new(), Vec::new());
+    rows.scan(KAFKA_TABLE, &start, Some(&end), false, &mut |key, row| {
+        documents.extend_from_slice(&row.document);
+        found.push((Offset(number_in(&key[end.len()..])), documents.len()));
+        found.len() < page.rows && documents.len() < page.bytes
+    })?;
+    let (mut reader, mut records) = (Reader::new(&documents), Vec::with_capacity(found.len()));
+    for (offset, end) in found {
+        match Stored::decode(&mut reader) {
+            Ok(stored) if reader.at() == end => records.push(stored.at(offset)),
+            Ok(_) | Err(_) => {
+                return Err(StateError::Damaged(format!(
+                    "record {offset} of {stream} cannot be decoded"
+                )));
+            }
+        }
+    }
+    Ok(records)
 }
 
 /// Pairs each record with whether consumers receive it. They do not receive markers and aborted records.
@@ -159,20 +178,23 @@ fn with_visibility(
     }))
 }
 
-fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
-    Kind::Record.key(&[stream.as_bytes(), &[0], &offset.0.to_be_bytes()])
+fn key_in(stream: &str, kind: Kind, suffix: &[u8]) -> Key {
+    let mut key = Key::new();
+    key.push(kind as u8);
+    key.extend_from_slice(stream.as_bytes());
+    key.push(0);
+    key.extend_from_slice(suffix);
+    key
+}
+
+fn record_key(stream: &str, offset: Offset) -> Key {
+    key_in(stream, Kind::Record, &offset.0.to_be_bytes())
 }
 
 /// Returns the key of the row that stores the newest compacted offset for this record's key.
-fn newest_key(stream: &str, record: &Record) -> Vec<u8> {
+fn newest_key(stream: &str, record: &Record) -> Key {
     let digest = Digest::of(record.key.as_deref().unwrap_or_default());
-    Kind::Newest.key(&[stream.as_bytes(), &[0], &digest.0])
-}
-
-fn row_of(appended: TimeMs, record: Record, role: TransactionRole) -> Row {
-    let mut row = Vec::with_capacity(bytes_of(&record) as usize + ROW_OVERHEAD_BYTES);
-    Stored::new(appended, record, role).encode(&mut row);
-    Row::system(row)
+    key_in(stream, Kind::Newest, &digest.0)
 }
 
 fn bytes_of(record: &Record) -> u64 {
@@ -228,7 +250,7 @@ impl ApplyContext<'_, '_> {
         let (appended, end) = (self.machine.time(), Offset(base.0 + records.len() as u64));
         let records = (base.0..).map(Offset).zip(records);
         let records = records.map(|(offset, record)| Stored::new(appended, record, role).at(offset));
-        self.append_rows(topic, stream, records.collect(), end)?;
+        self.append_rows(topic, stream, records, end)?;
         Ok(base)
     }
 
@@ -237,11 +259,11 @@ impl ApplyContext<'_, '_> {
         &mut self,
         topic: &Topic,
         stream: &str,
-        records: Vec<CopiedRecord>,
+        records: impl IntoIterator<Item = CopiedRecord>,
         end: Offset,
     ) -> Result<(), StateError> {
         let mut extent = self.extent_for_append(topic, stream);
-        let mut times = Vec::with_capacity(records.len());
+        let mut times = Vec::new();
         for stored in records {
             if (extent.end..end).contains(&stored.offset) {
                 times.push((stored.offset, stored.record.time));
@@ -283,7 +305,10 @@ impl ApplyContext<'_, '_> {
 
     fn insert(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
         extent.bytes += bytes_of(&stored.record);
-        let (offset, row) = (stored.offset, row_of(stored.appended, stored.record, stored.role));
+        let (offset, row) = (
+            stored.offset,
+            self.row_of(&Stored::new(stored.appended, stored.record, stored.role)),
+        );
         self.toggle_in_digest(stream, offset, &row.document);
         self.write_known(&record_key(stream, offset), Some(row), None)
     }
@@ -353,7 +378,7 @@ impl ApplyContext<'_, '_> {
                 RecordSummary::of(
                     &record_key(stream, offset),
                     offset,
-                    &row_of(stored.appended, stored.record, TransactionRole::None),
+                    &self.row_of(&Stored::new(stored.appended, stored.record, TransactionRole::None)),
                     bytes,
                 )
             });

@@ -222,9 +222,8 @@ impl ApplyContext<'_, '_> {
         group: Option<&Group>,
     ) -> Result<(), OperationError> {
         let consumers = self.machine.consumers();
-        let open = self.machine.kafka.open_transactions.values();
-        let mut staged = open.filter_map(|open| open.offsets.get(name)).flatten();
-        let has_offsets = consumers.named(name).next().is_some() || staged.next().is_some();
+        let has_offsets =
+            consumers.named(name).next().is_some() || self.machine.kafka.staged_offsets(name).next().is_some();
         match group {
             Some(group) if !group.members.is_empty() => return Err(Code::NON_EMPTY_GROUP.into()),
             None if !has_offsets => return Err(Code::GROUP_ID_NOT_FOUND.into()),
@@ -241,7 +240,7 @@ impl ApplyContext<'_, '_> {
             }
             self.require(caller, &permission, Code::GROUP_AUTHORIZATION_FAILED)?;
         }
-        self.drop_staged_offsets(|group, _| group == name)?;
+        self.drop_staged_offsets(Some(name), |_| true)?;
         Ok(self.forget_group(name, |_| true)?)
     }
 

@@ -18,6 +18,7 @@ pub(crate) mod model;
 mod newest;
 mod permissions;
 mod produce;
+mod producer_index;
 mod producers;
 mod rows;
 #[cfg(test)]
@@ -41,11 +42,11 @@ pub use model::operation::{
 pub use model::state::{AppendTimes, Extent, State};
 pub use model::topic::{ChangeTopic, ConfigChanges, Topic, TopicDefaults, TopicStep, replies_of};
 pub use model::transaction::{
-    Aborted, PartitionProducer, ProducerEpoch, ProducerPage, StagedOffset, Transaction, TransactionRole,
+    Aborted, PartitionProducer, ProducerEpoch, ProducerPage, ProducerQuery, StagedOffset, Transaction, TransactionRole,
     TransactionStatus, TransactionStep,
 };
 pub use permissions::{group_deletion_permission, group_permission, transaction_permission};
-pub use producers::producers;
+pub use producer_index::producers;
 pub use source::{COMMANDS, Source};
 pub use transactions::{aborted, transactions};
 
@@ -86,6 +87,8 @@ struct ApplyContext<'a, 'w> {
     index: Index,
     /// See [`limits::KAFKA_REPLIES_BYTES_MAX`].
     reply_bytes_left: usize,
+    /// The buffer in which rows are encoded.
+    scratch: Vec<u8>,
 }
 
 impl<'a, 'w> ApplyContext<'a, 'w> {
@@ -95,6 +98,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
             world,
             index,
             reply_bytes_left: limits::KAFKA_REPLIES_BYTES_MAX,
+            scratch: Vec::new(),
         }
     }
 

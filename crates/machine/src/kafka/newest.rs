@@ -52,7 +52,6 @@ impl RecordSummary {
 
 impl Codec for Newest {
     fn encode(&self, out: &mut Vec<u8>) {
-        out.reserve(size_of::<RecordSummary>());
         self.offset.encode(out);
         self.summary.iter().for_each(|summary| summary.encode(out));
     }

@@ -2,10 +2,8 @@
 //! out-of-order batch is rejected.
 
 use super::cleaning::Expiry;
-use super::rows::{Kind, Page, number_in, read, scan};
-use super::{
-    ApplyContext, Code, OperationError, PartitionProducer, ProducerEpoch, ProducerPage, Sequenced, Source, name_of,
-};
+use super::rows::{Kind, Page, read, scan};
+use super::{ApplyContext, Code, OperationError, PartitionProducer, ProducerEpoch, Sequenced, Source, name_of};
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::Loss;
 use crate::{Caller, Catalog, Index, Offset, StateError, StateRead, TimeMs, limits, record};
@@ -28,7 +26,7 @@ record!(Producer {
 
 /// An appended batch. The most recent batches of each producer and partition are retained to detect retries. Invariant:
 /// they all have the same epoch.
-struct Appended {
+pub(super) struct Appended {
     epoch: u16,
     first: u32,
     count: u32,
@@ -156,6 +154,9 @@ impl ApplyContext<'_, '_> {
             return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason).into());
         }
         let base = append(self)?;
+        if batches.is_empty() {
+            self.index_producer(&key[1..])?;
+        }
         batches.retain(|batch| batch.epoch == epoch);
         batches.push(Appended {
             epoch,
@@ -166,6 +167,10 @@ impl ApplyContext<'_, '_> {
         });
         batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_RETAINED));
         self.put(&key, &batches)?;
+        debug_assert!(
+            !self.is_unindexed(&key[1..]),
+            "every producer of a partition is indexed"
+        );
         match known {
             Some(known) if known.used == self.machine.time() => return Ok(base),
             Some(_) => {}
@@ -234,6 +239,7 @@ impl ApplyContext<'_, '_> {
                 ..last
             }];
         }
+        self.index_producer(&key[1..])?;
         self.put(key, &batches)
     }
 
@@ -246,39 +252,30 @@ impl ApplyContext<'_, '_> {
         }
         let prefix = Kind::Batches.key(&[&id.to_be_bytes()]);
         for (rest, _) in scan::<Vec<Appended>>(&*self.world.txn, &prefix, &[], Page::ALL)? {
-            self.delete(&[&prefix, &rest[..]].concat())?;
+            let key = [&prefix, &rest[..]].concat();
+            self.unindex_producer(&key[1..])?;
+            self.delete(&key)?;
         }
         self.delete(&key)
     }
 }
 
-/// Reads the producers of all partitions, starting at a cursor. The first cursor is empty.
-///
-/// # Errors
-/// Fails if the state cannot be read.
-pub fn producers(catalog: &Catalog, rows: &dyn StateRead, cursor: &[u8]) -> Result<ProducerPage, StateError> {
-    let (page, mut found) = (
-        scan::<Vec<Appended>>(rows, &Kind::Batches.key(&[]), cursor, Page::STEP)?,
-        Vec::new(),
-    );
-    for (key, batches) in &page {
-        let Some((([id @ .., a, b, c, d], name), last)) = key.split_first_chunk::<12>().zip(batches.last()) else {
-            continue;
-        };
-        let topic = String::from_utf8_lossy(name).into_owned();
-        if last.topic == catalog.topics.get(&topic).map_or(Index(0), |topic| topic.id) {
-            let producer = read::<Producer>(rows, &Kind::Producer.key(&[id]))?;
-            found.push(PartitionProducer {
-                topic,
-                partition: u32::from_be_bytes([*a, *b, *c, *d]),
-                producer: ProducerEpoch {
-                    id: number_in(id),
-                    epoch: last.epoch,
-                },
-                last_sequence: last.first.wrapping_add(last.count).wrapping_sub(1) & SEQUENCE_MASK,
-                used: producer.map(|producer| producer.used).unwrap_or_default(),
-            });
-        }
-    }
-    Ok((found, page.last().map(|(key, _)| [&key[..], &[0]].concat())))
+/// Returns a producer's state in a partition, unless it has written only to an earlier topic of that name.
+pub(super) fn describe(
+    catalog: &Catalog,
+    rows: &dyn StateRead,
+    id: u64,
+    (topic, partition): &(String, u32),
+) -> Result<Option<PartitionProducer>, StateError> {
+    let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
+    let last = read::<Vec<Appended>>(rows, &key)?.unwrap_or_default().pop();
+    let producer = read::<Producer>(rows, &Kind::Producer.key(&[&id.to_be_bytes()]))?;
+    let current = catalog.topics.get(topic).map_or(Index(0), |topic| topic.id);
+    Ok(last.filter(|last| last.topic == current).map(|last| PartitionProducer {
+        topic: topic.clone(),
+        partition: *partition,
+        producer: ProducerEpoch { id, epoch: last.epoch },
+        last_sequence: last.first.wrapping_add(last.count).wrapping_sub(1) & SEQUENCE_MASK,
+        used: producer.map(|producer| producer.used).unwrap_or_default(),
+    }))
 }

@@ -46,6 +46,8 @@ pub(super) enum Kind {
     TimeIndex = 14,
     /// Nothing.
     Brokers = 15,
+    /// A topic, a zero byte, a partition and a producer's id. The row without them says whether this index is complete.
+    ProducerIndex = 16,
 }
 
 impl Kind {
@@ -59,9 +61,15 @@ impl Kind {
 
 impl State {
     pub(crate) fn load(rows: &dyn StateRead) -> Result<State, StateError> {
+        let open = open_transactions(rows)?;
         Ok(State {
+            staging: open
+                .iter()
+                .flat_map(|(id, it)| State::staging_keys(id, it))
+                .map(|key| (key, ()))
+                .collect(),
             time_indexes: shared(by_name(rows, Kind::TimeIndex)?),
-            open_transactions: shared(open_transactions(rows)?),
+            open_transactions: shared(open),
             partition_transactions: shared(by_name(rows, Kind::PartitionTransactions)?),
             brokers: Arc::new(read(rows, &Kind::Brokers.key(&[]))?.unwrap_or_default()),
             groups: shared(by_name(rows, Kind::Group)?),
@@ -166,7 +174,15 @@ impl ApplyContext<'_, '_> {
             !matches!(self.active_copy(key), Ok(Some(_))),
             "a copy is adopted before its row is written"
         );
-        self.write(key, Some(Row::system(value.to_bytes())))
+        let row = self.row_of(value);
+        self.write(key, Some(row))
+    }
+
+    pub(super) fn row_of(&mut self, value: &impl Codec) -> Row {
+        self.scratch.clear();
+        value.encode(&mut self.scratch);
+        // Without spare capacity, the row needs only one allocation.
+        Row::system(self.scratch.clone())
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), StateError> {

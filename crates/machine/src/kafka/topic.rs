@@ -307,7 +307,8 @@ impl Machine {
 
     pub(super) fn delete_topic(&mut self, index: Index, topic: &Topic, world: &mut World<'_>) -> Result<(), Stop> {
         // The offsets in open transactions must not apply to a new topic of the same name.
-        ApplyContext::new(self, index, world).drop_staged_offsets(|_, staged| staged.committed.topic == topic.name)?;
+        ApplyContext::new(self, index, world)
+            .drop_staged_offsets(None, |staged| staged.committed.topic == topic.name)?;
         // The rows of a compacted topic are deleted incrementally after the topic has been removed.
         for stream in topic.streams() {
             self.consumers.remove_all(&stream);
@@ -315,7 +316,7 @@ impl Machine {
             ApplyContext::new(self, index, world).forget_open(&stream)?;
             if let Some(end) = self.position.streams.get(&stream).copied() {
                 // Moving the start to the end deletes the records. The stream itself is removed when it expires.
-                self.stream_starts_mut().insert(stream.clone(), end);
+                self.set_stream_start(stream.clone(), end);
                 ApplyContext::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
             }
         }
@@ -353,7 +354,7 @@ impl Machine {
                 extent.start = start;
                 ApplyContext::new(self, index, world).save_extent(&stream, extent)?;
             }
-            None => drop(self.stream_starts_mut().insert(stream, start)),
+            None => self.set_stream_start(stream, start),
         }
         Ok(())
     }

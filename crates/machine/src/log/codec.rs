@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use crate::SharedMap;
+
 /// A decoding error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -42,13 +44,19 @@ pub enum Error {
 pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
+    /// The copy of the input to which [`Reader::shared_bytes`] refers.
+    shared: Option<Bytes>,
 }
 
 impl<'a> Reader<'a> {
     /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
-        Reader { bytes, at: 0 }
+        Reader {
+            bytes,
+            at: 0,
+            shared: None,
+        }
     }
 
     /// Returns the current position in bytes.
@@ -140,6 +148,13 @@ impl<'a> Reader<'a> {
     pub fn bytes(&mut self) -> Result<&'a [u8], Error> {
         let count = self.count()?;
         self.take(count)
+    }
+
+    /// Like [`Reader::bytes`], for many short-lived values. They share, and retain, one copy of the whole input.
+    pub(crate) fn shared_bytes(&mut self) -> Result<Bytes, Error> {
+        let count = self.bytes()?.len();
+        let shared = self.shared.get_or_insert_with(|| Bytes::copy_from_slice(self.bytes));
+        Ok(shared.slice(self.at - count..self.at))
     }
 
     /// Reads a length-prefixed UTF-8 string.
@@ -335,6 +350,19 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
             map.insert(K::decode(reader)?, V::decode(reader)?);
         }
         Ok(map)
+    }
+}
+
+impl<K: Codec + Ord, V: Codec> Codec for SharedMap<K, V> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(self.size() as u64, out);
+        for (key, value) in self.iter() {
+            key.encode(out);
+            value.encode(out);
+        }
+    }
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        (0..reader.count()?).map(|_| <(K, V)>::decode(reader)).collect()
     }
 }
 

@@ -26,7 +26,7 @@ impl Machine {
         };
         if end(stream) != request.from {
             self.position.streams.insert(stream.clone(), request.from);
-            self.stream_starts_mut().insert(stream.clone(), request.from);
+            self.set_stream_start(stream.clone(), request.from);
         }
         self.trail.clear();
         for event in &request.events {

@@ -187,6 +187,7 @@ fields!(Machine {
     tracking: [Migrations],
     starts: [Streams, Topics, Feeds],
     starts_dirty: [],
+    trims: [],
     changed_partitions: [],
     comparison: [Statistics],
     comparison_dirty: [],

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
-use crate::kafka::{Aborted, ProducerPage, Record, State, Transaction};
+use crate::kafka::{Aborted, ProducerPage, ProducerQuery, Record, State, Transaction};
 use crate::{Index, NodeId, Offset, TimeMs};
 
 /// Records in their stored form.
@@ -53,8 +53,8 @@ pub trait Topics: Send + Sync {
     fn bytes_from(&self, stream: &str, from: Offset) -> u64;
     /// Returns the aborted transactions that overlap `offsets`, in the order of their markers.
     fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>>;
-    /// Returns a page of the producers of all partitions. The first cursor is empty.
-    fn producers(&self, cursor: Vec<u8>) -> Pending<'_, Result<ProducerPage, ReadError>>;
+    /// Returns a page of the producers of some partitions.
+    fn producers(&self, query: ProducerQuery) -> Pending<'_, Result<ProducerPage, ReadError>>;
     /// Returns at most `count` transactional ids from `from` on, in order. Returns at least one if any exists.
     fn transactions(&self, from: String, count: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>>;
 }

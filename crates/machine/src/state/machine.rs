@@ -73,7 +73,9 @@ pub struct Machine {
     /// Caches the summary row of the call table.
     pub(crate) calls: Arc<crate::calls::model::State>,
     pub(crate) tracking: Tracking,
-    pub(crate) starts: Arc<BTreeMap<String, Offset>>,
+    pub(crate) starts: BTreeMap<String, Offset>,
+    /// See [`Machine::take_trims`].
+    pub(crate) trims: BTreeMap<String, Option<Offset>>,
     pub(crate) starts_dirty: bool,
     pub(crate) comparison: Arc<Comparison>,
     pub(crate) comparison_dirty: bool,
@@ -135,16 +137,29 @@ impl Machine {
         &self.catalog
     }
 
-    /// Returns the first retained offset of each stream that does not start at 0. The same `Arc` is returned until an
-    /// offset changes.
+    /// Returns the first retained offset of each stream that does not start at 0.
     #[must_use]
-    pub fn stream_starts(&self) -> &Arc<BTreeMap<String, Offset>> {
+    pub fn stream_starts(&self) -> &BTreeMap<String, Offset> {
         &self.starts
     }
 
-    pub(crate) fn stream_starts_mut(&mut self) -> &mut BTreeMap<String, Offset> {
+    /// Returns the start offsets that have changed since the last call. `None` means that the stream was deleted.
+    pub fn take_trims(&mut self) -> BTreeMap<String, Option<Offset>> {
+        std::mem::take(&mut self.trims)
+    }
+
+    pub(crate) fn set_stream_start(&mut self, stream: String, start: Offset) {
         self.starts_dirty = true;
-        Arc::make_mut(&mut self.starts)
+        self.trims.insert(stream.clone(), Some(start));
+        self.starts.insert(stream, start);
+    }
+
+    pub(crate) fn remove_stream(&mut self, stream: String) {
+        self.starts_dirty = true;
+        self.position.streams.remove(&stream);
+        if self.starts.remove(&stream).is_some() {
+            self.trims.insert(stream, None);
+        }
     }
 
     /// Returns the digests that the nodes have reported for the last mark.

@@ -82,7 +82,7 @@ pub fn restore_row(
     }
     if !keeps_tokens && catalog.has(Feature::Access) {
         catalog.cluster.access.forget_tokens();
-        catalog.cluster.scram_sha512.clear();
+        catalog.prune_scram_keys();
     }
     // Without this feature, a cursor contains no history id and identifies its feed by `since` alone. Change `since` to
     // invalidate existing cursors, which may point past the end of the backup.

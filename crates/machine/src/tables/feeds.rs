@@ -122,7 +122,7 @@ impl Machine {
         feeds.retain(|_, feeds| !feeds.is_empty());
         let stream = feed_of(application, table);
         let end = self.position.streams.get(&stream).copied().unwrap_or(Offset(0));
-        self.stream_starts_mut().insert(stream, end);
+        self.set_stream_start(stream, end);
     }
 
     /// Returns the stream, row key and event for each write of a command to a table that has a feed.

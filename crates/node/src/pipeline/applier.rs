@@ -35,6 +35,9 @@ use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
 use crate::storage::error::StorageError;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 
+/// The time between the checkpoints that trims trigger, per 100 streams. A checkpoint stores the range of every stream.
+const TRIM_PAUSE: Duration = Duration::from_millis(20);
+
 /// The interval between checkpoints while the disk is full.
 const URGENT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -398,7 +401,7 @@ impl Applier {
         if let Some((mark, digest)) = shared.machine.marked().filter(|(mark, _)| *mark == index) {
             self.marked = Some((mark, PendingDigest::new(digest, shared.state.correction())));
         }
-        self.streams.trim(shared.machine.stream_starts());
+        self.streams.trim(shared.machine.take_trims());
         self.streams.set_offloaded(&shared.machine.tiering().offloaded);
         Ok(output)
     }
@@ -541,8 +544,15 @@ impl Applier {
             return Ok(());
         }
         let (bytes, offsets) = (shared.state.dirty_bytes(), shared.machine.unsaved_precopy_offsets());
-        let converts =
-            shared.machine.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL && shared.state.backend().can_convert();
+        let is_file_level = shared.machine.catalog().cluster.level >= FILE_SNAPSHOT_LEVEL;
+        let converts = is_file_level && shared.state.backend().can_convert();
+        // At earlier levels, no tick would end the pause.
+        let trim_pause = TRIM_PAUSE
+            * if is_file_level {
+                shared.machine.streams().len() as u32 / 100
+            } else {
+                0
+            };
         drop(shared);
         self.metrics.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
@@ -555,7 +565,8 @@ impl Applier {
         let is_due = is_large || converts || (bytes > 0 && waited >= checkpoints.interval);
         // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
         // for a long time.
-        if !requested && !is_due && !self.streams.has_new_trims() {
+        let frees_space = self.streams.has_new_trims() && waited >= trim_pause;
+        if !requested && !is_due && !frees_space {
             return Ok(());
         }
         let Some(job) = self.begin_checkpoint(requested)? else {

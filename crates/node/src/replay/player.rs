@@ -126,7 +126,7 @@ impl Player {
             .append_events(self.machine.time(), streams)
             .and_then(|()| streams.flush());
         appended.map_err(|error| Stop::Halt(error.to_string()))?;
-        streams.trim(self.machine.stream_starts());
+        streams.trim(self.machine.take_trims());
         Ok((output, Vec::new()))
     }
 

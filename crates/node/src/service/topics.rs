@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use machine::kafka::{Aborted, ProducerPage, State, Transaction};
+use machine::kafka::{Aborted, ProducerPage, ProducerQuery, State, Transaction};
 use machine::{Fetched, Index, NodeId, Offset, Pending, Prefetch, ReadError, Role, TimeMs, Topics};
 
 use super::handle::Handle;
@@ -67,8 +67,8 @@ impl Topics for Handle {
         Box::pin(self.readers.aborted(stream, offsets))
     }
 
-    fn producers(&self, cursor: Vec<u8>) -> Pending<'_, Result<ProducerPage, ReadError>> {
-        Box::pin(self.readers.producers(cursor))
+    fn producers(&self, query: ProducerQuery) -> Pending<'_, Result<ProducerPage, ReadError>> {
+        Box::pin(self.readers.producers(query))
     }
 
     fn transactions(&self, from: String, count: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>> {

@@ -72,12 +72,10 @@ pub struct Streams {
     segment_bytes: Option<u64>,
     shared: Arc<Shared>,
     tails: BTreeMap<String, Tail>,
-    /// Start offsets of the streams that do not start at 0.
-    starts: Arc<BTreeMap<String, Offset>>,
+    /// The start offsets that have changed since the last flush.
+    unpublished_starts: BTreeMap<String, Offset>,
     /// Whether the start offsets or the evictions have changed since the last checkpoint captured them.
     starts_changed: bool,
-    /// Whether `starts` has changed since the last flush.
-    has_unpublished_starts: bool,
     offloaded: Arc<Offloaded>,
     /// Whether `offloaded` has changed since the last flush.
     offloaded_changed: bool,
@@ -140,7 +138,7 @@ impl Streams {
         directory: &Path,
         options: StreamOptions,
         positions: &BTreeMap<String, Offset>,
-        starts: &Arc<BTreeMap<String, Offset>>,
+        starts: &BTreeMap<String, Offset>,
     ) -> Result<Streams, Error> {
         Streams::open_tiered(environment, directory, options, positions, starts, &Arc::default())
     }
@@ -165,7 +163,7 @@ impl Streams {
         directory: &Path,
         options: StreamOptions,
         positions: &BTreeMap<String, Offset>,
-        starts: &Arc<BTreeMap<String, Offset>>,
+        starts: &BTreeMap<String, Offset>,
         offloaded: &Arc<Offloaded>,
     ) -> Result<Streams, Error> {
         let disk = environment.disk.clone();
@@ -189,11 +187,10 @@ impl Streams {
             segment_bytes: None,
             shared,
             tails: BTreeMap::new(),
-            starts: starts.clone(),
+            unpublished_starts: BTreeMap::new(),
             listed: Arc::default(),
             postponed: Trimmed::default(),
             starts_changed: false,
-            has_unpublished_starts: false,
             offloaded: offloaded.clone(),
             offloaded_changed: false,
             forgotten: BTreeSet::new(),
@@ -311,9 +308,7 @@ impl Streams {
                 tail.flush(&*self.disk, &self.directory, &mut self.unsynced)?;
             }
         }
-        if std::mem::take(&mut self.has_unpublished_starts) {
-            self.publish_starts();
-        }
+        self.publish_starts();
         // The starts come first, so that a reader never finds a retired segment missing from an untrimmed range.
         if self.offloaded_changed {
             self.publish_offloaded();

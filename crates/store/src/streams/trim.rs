@@ -67,42 +67,39 @@ pub(super) fn obsolete_count(segments: &[Segment], start: Offset, end: Offset) -
 }
 
 impl Streams {
-    /// Sets the start offsets of the streams. Readers see them after the next [`Streams::flush`]. Does nothing if
-    /// `starts` is the same `Arc` as before.
+    /// Sets the start offsets of the streams. Readers see them after the next [`Streams::flush`].
     ///
     /// Call this after every entry. The next event of an empty stream starts a new segment, and segment boundaries must
     /// be the same on every replica and after a crash.
     ///
-    /// A stream that is no longer in `starts` is deleted. Its name is never reused.
-    pub fn trim(&mut self, starts: &Arc<BTreeMap<String, Offset>>) {
-        if Arc::ptr_eq(&self.starts, starts) {
-            return;
-        }
-        for (stream, start) in &**starts {
-            match self.tails.get_mut(stream) {
+    /// A stream whose start is `None` is deleted. Its name is never reused.
+    pub fn trim(&mut self, starts: BTreeMap<String, Option<Offset>>) {
+        for (stream, start) in starts {
+            self.starts_changed = true;
+            let Some(start) = start else {
+                self.shared.streams.write().remove(&stream);
+                self.forgotten
+                    .extend(self.tails.remove(&stream).map(|tail| tail.directory));
+                continue;
+            };
+            match self.tails.get_mut(&stream) {
                 // The start may be after the last event, if events are copied from a cluster that has already trimmed
                 // the events between the two.
-                Some(tail) if tail.next <= *start => (tail.next, tail.position) = (*start, None),
+                Some(tail) if tail.next <= start => (tail.next, tail.position) = (start, None),
                 // A stream that does not exist yet can have a nonzero start offset for the same reason.
-                None if *start > Offset(0) => self.add(stream, *start, *start, Vec::new()),
+                None if start > Offset(0) => self.add(&stream, start, start, Vec::new()),
                 Some(_) | None => {}
             }
+            self.unpublished_starts.insert(stream, start);
         }
-        for stream in self.starts.keys().filter(|stream| !starts.contains_key(*stream)) {
-            self.shared.streams.write().remove(stream);
-            self.forgotten
-                .extend(self.tails.remove(stream).map(|tail| tail.directory));
-        }
-        self.starts = starts.clone();
-        (self.starts_changed, self.has_unpublished_starts) = (true, true);
     }
 
     /// Makes the start offsets visible to readers.
-    pub(super) fn publish_starts(&self) {
-        for (stream, start) in &*self.starts {
-            if let Some(tail) = self.tails.get(stream) {
+    pub(super) fn publish_starts(&mut self) {
+        while let Some((stream, start)) = self.unpublished_starts.pop_first() {
+            if let Some(tail) = self.tails.get(&stream) {
                 let mut extent = tail.shared_stream.extent.write();
-                extent.start = extent.start.max(*start);
+                extent.start = extent.start.max(start);
                 extent.end = extent.end.max(extent.start);
             }
         }

@@ -136,7 +136,7 @@ impl Connection {
 
 fn list(access: &Access) -> Vec<ListedAcl> {
     let mut listed = Vec::new();
-    for (to, acls) in &access.acls {
+    for (to, acls) in access.acls.iter() {
         listed.extend(acls.iter().map(|acl| ListedAcl {
             acl: Acl::of(to, acl),
             removal: Ok(ChangeAccess::RemoveAcl {
@@ -145,7 +145,7 @@ fn list(access: &Access) -> Vec<ListedAcl> {
             }),
         }));
     }
-    for (to, roles) in &access.assignments {
+    for (to, roles) in access.assignments.iter() {
         for role in roles {
             for grant in access.role(role).into_iter().flatten() {
                 if listed.len() >= ELEMENTS_MAX {

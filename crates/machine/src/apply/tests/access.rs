@@ -313,7 +313,7 @@ fn cluster_copy_drops_tokens_by_default() {
         let (row, _) = crate::restore_row(table, key, row, ClusterId(5), keeps, &founder).unwrap();
         let access = Catalog::from_bytes(&row.document).unwrap().cluster.access;
         let administer = Action::to(Right::Administer);
-        assert_eq!(access.tokens.len(), tokens);
+        assert_eq!(access.tokens.size(), tokens);
         assert_eq!(access.evaluate(owner().as_ref(), &administer).is_allowed(), owner_may);
         assert!(access.required);
     }

@@ -437,3 +437,32 @@ fn new_configs_require_level_3() {
         );
     }
 }
+
+#[test]
+fn producer_index_covers_earlier_levels() {
+    let mut run = Run::with_topic(&[]);
+    let list = |run: &Run, partition| {
+        let partitions = std::sync::Arc::new([("t".to_owned(), partition)].into());
+        let (mut query, mut counts) = (
+            ProducerQuery {
+                partitions,
+                cursor: Vec::new(),
+            },
+            Vec::new(),
+        );
+        loop {
+            let (page, next) = producers(run.machine.catalog(), &run.rows, &query).unwrap();
+            counts.push(page.len());
+            let Some(next) = next else { return counts };
+            query.cursor = next;
+        }
+    };
+    run.operate_all((1..1500).map(|id| batch(id, 0, 0)));
+    run.machine.catalog_mut().cluster.level = Level(4);
+    run.operate(batch(1500, 0, 0)).unwrap();
+    assert_eq!([list(&run, 0), list(&run, 1)], [[1000, 500, 0], [0; 3]]);
+    run.clean_after(0);
+    assert_eq!([list(&run, 0), list(&run, 1)], [vec![1000, 500], vec![0]]);
+    run.clean_after(2 * PRODUCER_IDLE_MS_MAX);
+    assert_eq!(list(&run, 0), [0]);
+}

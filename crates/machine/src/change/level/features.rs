@@ -180,6 +180,8 @@ features! {
     KafkaImports 4 "topics cannot be migrated from a Kafka cluster";
     /// A compacted topic stores the size and hashes of each key's newest record.
     RecordSummaries 4 "the compaction of a topic reads each record that it deletes";
+    /// Kafka producers are indexed by partition.
+    ProducerIndex 4 "DescribeProducers reads the producers of all partitions";
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ impl Machine {
             Some((&ACLS, _)) if catalog.has(Feature::Acls) => {
                 let acls = &mut entry.machine.catalog_mut().cluster.access.acls;
                 for (to, adopted) in BTreeMap::<Holder, BTreeSet<Acl>>::from_bytes(value).unwrap_or_default() {
-                    acls.entry(to).or_default().extend(adopted);
+                    acls.add_to(to, adopted);
                 }
                 Ok(())
             }

@@ -152,7 +152,7 @@ impl ApplyContext<'_, '_> {
         if end < from {
             // The source has trimmed the records in between.
             self.machine.position.streams.insert(stream.to_owned(), from);
-            self.machine.stream_starts_mut().insert(stream.to_owned(), from);
+            self.machine.set_stream_start(stream.to_owned(), from);
         }
         if end != from {
             return Ok(());
@@ -182,7 +182,7 @@ impl ApplyContext<'_, '_> {
         let Some(mut extent) = self.machine.kafka.extents.get(stream).cloned() else {
             let start = start.min(self.end_of(stream));
             if start > self.machine.stream_starts().get(stream).copied().unwrap_or_default() {
-                self.machine.stream_starts_mut().insert(stream.to_owned(), start);
+                self.machine.set_stream_start(stream.to_owned(), start);
             }
             return Ok(());
         };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::brokers::Listeners;
 use super::group::{Identity, Member};
 use super::transaction::TransactionStep;
+use crate::log::codec::{self, Codec, Reader};
 use crate::{Caller, Feature, NodeId, Offset, TimeMs, record, variants};
 
 /// An operation and its caller. One entry contains the requests of many clients.
@@ -139,12 +140,30 @@ pub struct Record {
     /// The headers in order. A name may occur more than once.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
-record!(Record {
-    time,
-    key,
-    value,
-    headers
-});
+
+impl Codec for Record {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.time.encode(out);
+        self.key.encode(out);
+        self.value.encode(out);
+        self.headers.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, codec::Error> {
+        let nullable = |reader: &mut Reader<'_>| bool::decode(reader)?.then(|| reader.shared_bytes()).transpose();
+        let (time, key, value) = (TimeMs::decode(reader)?, nullable(reader)?, nullable(reader)?);
+        let mut headers = Vec::new();
+        for _ in 0..reader.count()? {
+            headers.push((reader.shared_bytes()?, nullable(reader)?));
+        }
+        Ok(Record {
+            time,
+            key,
+            value,
+            headers,
+        })
+    }
+}
 
 /// An operation on a group. Heartbeats are not written to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]

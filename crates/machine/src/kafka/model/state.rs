@@ -126,6 +126,8 @@ pub struct State {
     pub(crate) time_indexes: SharedMap<Arc<str>, Arc<TimeIndex>>,
     /// The open transactions, by transactional id.
     pub open_transactions: SharedMap<Arc<str>, Arc<Transaction>>,
+    /// The groups of the open transactions, each with the transactional id.
+    pub(crate) staging: SharedMap<(String, String), ()>,
     /// The partitions that have open or aborted transactions, by stream.
     pub partition_transactions: SharedMap<Arc<str>, Arc<PartitionTransactions>>,
     pub brokers: Arc<Brokers>,
@@ -133,6 +135,43 @@ pub struct State {
 }
 
 impl State {
+    /// Returns the offsets that open transactions have sent for a group.
+    pub fn staged_offsets<'s>(&'s self, group: &'s str) -> impl Iterator<Item = &'s super::transaction::StagedOffset> {
+        self.transactions_of(group)
+            .filter_map(move |(_, open)| open.offsets.get(group))
+            .flatten()
+    }
+
+    pub(crate) fn transactions_of<'s>(
+        &'s self,
+        group: &'s str,
+    ) -> impl Iterator<Item = (&'s Arc<str>, &'s Arc<Transaction>)> {
+        let keys = self
+            .staging
+            .range((group.to_owned(), String::new())..)
+            .map(|(key, ())| key);
+        keys.take_while(move |(name, _)| name == group)
+            .filter_map(|(_, id)| self.open_transactions.get_key_value(&**id))
+    }
+
+    pub(crate) fn staging_keys(id: &str, transaction: &Transaction) -> impl Iterator<Item = (String, String)> {
+        transaction.offsets.keys().map(|group| (group.clone(), id.to_owned()))
+    }
+
+    /// Replaces or removes an open transaction.
+    pub(crate) fn set_open_transaction(&mut self, id: &str, transaction: Option<Transaction>) {
+        if let Some(before) = self.open_transactions.remove(id) {
+            for key in State::staging_keys(id, &before) {
+                self.staging.remove(&key);
+            }
+        }
+        if let Some(transaction) = transaction {
+            self.staging
+                .extend(State::staging_keys(id, &transaction).map(|key| (key, ())));
+            self.open_transactions.insert(id.into(), Arc::new(transaction));
+        }
+    }
+
     /// Returns an offset before which all records of a compacted partition are older than `time`.
     #[must_use]
     pub fn near(&self, stream: &str, time: TimeMs) -> Offset {

@@ -205,3 +205,12 @@ pub struct PartitionProducer {
 
 /// Some producers, and the cursor of the next page.
 pub type ProducerPage = (Vec<PartitionProducer>, Option<Vec<u8>>);
+
+/// A request for a [`ProducerPage`].
+#[derive(Debug, Clone)]
+pub struct ProducerQuery {
+    /// The topic and the number of each partition.
+    pub partitions: std::sync::Arc<std::collections::BTreeSet<(String, u32)>>,
+    /// Empty for the first page.
+    pub cursor: Vec<u8>,
+}

@@ -1,7 +1,6 @@
 //! The storage of transactional ids, their timeouts and expiry, and their transfer in a takeover.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use crate::kafka::cleaning::Expiry;
 use crate::kafka::copied_producers::COPY;
@@ -147,14 +146,11 @@ impl ApplyContext<'_, '_> {
         // The index of open transactions spares a starting node the scan of all ids.
         let index_key = Kind::OpenTransaction.key(&[id.as_bytes()]);
         if transaction.status == TransactionStatus::Open {
-            self.machine
-                .kafka
-                .open_transactions
-                .insert(id.into(), Arc::new(transaction));
+            self.machine.kafka.set_open_transaction(id, Some(transaction));
             return if was_open { Ok(()) } else { self.put(&index_key, &true) };
         }
         if was_open {
-            self.machine.kafka.open_transactions.remove(id);
+            self.machine.kafka.set_open_transaction(id, None);
             self.delete(&index_key)?;
         }
         Ok(())

@@ -24,8 +24,7 @@ impl ApplyContext<'_, '_> {
         group: &str,
         offsets: Vec<Committed>,
     ) -> Vec<Committed> {
-        let open = self.machine.kafka.open_transactions.values();
-        let earlier = open.filter_map(|open| open.offsets.get(group)).flatten();
+        let earlier = self.machine.kafka.staged_offsets(group);
         let order = earlier.map(|staged| staged.order.saturating_add(1)).max().unwrap_or(0);
         let added = offsets.into_iter().map(|committed| StagedOffset { committed, order });
         let staged = transaction.offsets.entry(group.to_owned()).or_default();
@@ -68,22 +67,28 @@ impl ApplyContext<'_, '_> {
         group: &str,
         applied: impl Iterator<Item = (&'c Committed, u64)>,
     ) -> Result<(), StateError> {
-        let mut open = self.machine.kafka.open_transactions.values();
-        if !open.any(|open| open.offsets.contains_key(group)) {
+        if self.machine.kafka.staged_offsets(group).next().is_none() {
             return Ok(());
         }
         let orders: BTreeMap<_, _> = applied.map(|(applied, order)| (partition_of(applied), order)).collect();
-        self.drop_staged_offsets(|name, staged| {
-            name == group && orders.get(&partition_of(&staged.committed)) > Some(&staged.order)
+        self.drop_staged_offsets(Some(group), |staged| {
+            orders.get(&partition_of(&staged.committed)) > Some(&staged.order)
         })
     }
 
-    /// Drops the offsets of open transactions for which `is_dropped` returns true. It receives the group's name.
+    /// Drops the offsets of open transactions for which `is_dropped` returns true, in one group or in all.
     pub(in crate::kafka) fn drop_staged_offsets(
         &mut self,
-        is_dropped: impl Fn(&str, &StagedOffset) -> bool,
+        only: Option<&str>,
+        is_dropped: impl Fn(&StagedOffset) -> bool,
     ) -> Result<(), StateError> {
-        for (id, open) in self.machine.kafka.open_transactions.clone().iter() {
+        let is_dropped = |group: &str, staged: &StagedOffset| only.is_none_or(|it| it == group) && is_dropped(staged);
+        let state = self.machine.kafka.clone();
+        let transactions: Vec<_> = match only {
+            Some(group) => state.transactions_of(group).collect(),
+            None => state.open_transactions.iter().collect(),
+        };
+        for (id, open) in transactions {
             let mut groups = open.offsets.iter();
             if groups.any(|(group, offsets)| offsets.iter().any(|staged| is_dropped(group, staged))) {
                 let mut transaction = Transaction::clone(open);

@@ -240,7 +240,7 @@ impl Machine {
         let stream = journal_of(application);
         let end = self.journal_end(application);
         if self.starts.get(&stream).copied().unwrap_or_default() < end {
-            self.stream_starts_mut().insert(stream, end);
+            self.set_stream_start(stream, end);
         }
         // A cluster that has handed over retains its digests, so that a revert does not have to wait for a backfill.
         if !exists || !self.catalog.may_cut_over(application) {

@@ -325,6 +325,9 @@ impl Machine {
                     // An undecodable access state grants nothing.
                     if let Ok(access) = Access::from_bytes(&row.value) {
                         self.catalog_mut().cluster.access.adopt(access, returns);
+                        if self.catalog.has(crate::Feature::Acls) {
+                            self.catalog_mut().prune_scram_keys();
+                        }
                     }
                 }
                 _ => {}

@@ -1,14 +1,13 @@
 //! Changes to roles, role assignments and tokens.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::log::codec::Codec;
 use crate::manifest::is_name;
 use crate::security::model::change::{Rejection, check_principal};
 use crate::security::model::grant;
 use crate::{
-    ANONYMOUS, Access, Acl, Action, Catalog, ChangeAccess, Decision, Grant, Holder, Index, Requester, Right, TimeMs,
-    Token, TokenId, limits, refused,
+    ANONYMOUS, Access, Acl, Action, Catalog, ChangeAccess, Decision, Feature, Grant, Holder, Index, Requester, Right,
+    TimeMs, Token, TokenId, limits, refused,
 };
 
 /// Applies an access change, or rejects it and leaves the state unchanged.
@@ -32,7 +31,6 @@ pub(crate) fn change(
         ChangeAccess::AddTokenWithSha512 { hash, scram_sha512, .. } => Some((TokenId::of(hash), scram_sha512.clone())),
         _ => None,
     };
-    let is_started = before.has_administrator();
     if let Err((code, reason)) = after.apply_change(request, time) {
         return refused(code, reason);
     }
@@ -49,14 +47,14 @@ pub(crate) fn change(
         // An owner creates the first administrator, but is not an administrator itself.
         after.required && !after.has_administrator()
     } else {
-        is_started && !after.still_administers(by.caller.as_ref(), revoked)
+        !after.still_administers(by.caller.as_ref(), revoked) && before.has_administrator()
     };
     if is_lost {
         let message = "the change would remove your own administrator access, and could leave the cluster without an \
              administrator: ask another administrator to make it";
         return refused("last_administrator", message);
     }
-    let bytes = after.to_bytes().len();
+    let bytes = after.encoded_bytes();
     if bytes > limits::ACCESS_BYTES_MAX {
         let message = format!(
             "roles and tokens would total {bytes} bytes, which exceeds the limit of {} bytes: revoke expired tokens",
@@ -66,9 +64,22 @@ pub(crate) fn change(
     }
     let keys = &mut catalog.cluster.scram_sha512;
     keys.extend(sha512_keys);
-    keys.retain(|token, _| after.tokens.contains_key(token));
+    revoked.inspect(|token| drop(keys.remove(token)));
     catalog.cluster.access = after;
+    // From level 4 on, a takeover removes the keys of the tokens that it replaces.
+    if !catalog.has(Feature::Acls) {
+        catalog.prune_scram_keys();
+    }
     Decision::Done { index }
+}
+
+impl Catalog {
+    pub(crate) fn prune_scram_keys(&mut self) {
+        let tokens = &self.cluster.access.tokens;
+        self.cluster
+            .scram_sha512
+            .retain_keys(|token| tokens.contains_key(token));
+    }
 }
 
 /// Records an owner's recovery request. A majority is sufficient, because root access to a majority of the voters
@@ -101,13 +112,10 @@ impl Access {
             ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
             ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
             ChangeAccess::AddAcl { to, acl } => self.add_acls(vec![(to, acl)])?,
-            ChangeAccess::RemoveAcl { from, acl } => self.remove_acl(&from, &acl),
+            ChangeAccess::RemoveAcl { from, acl } => _ = self.acls.remove_from(&from, &acl),
             ChangeAccess::Give { to, role } => self.assign(to, role)?,
             ChangeAccess::Take { from, role } => {
-                let roles = self.assignments.entry(from.clone()).or_default();
-                let is_gone = roles.remove(&role);
-                self.assignments.retain(|_, roles| !roles.is_empty());
-                if !is_gone {
+                if !self.assignments.remove_from(&from, &role) {
                     return Err(("access_invalid", format!("{from} does not have the role {role}")));
                 }
             }
@@ -177,24 +185,30 @@ impl Access {
         if self.roles.remove(role).is_none() {
             return Err(unknown_role(role));
         }
-        self.assignments
-            .values_mut()
-            .for_each(|roles| roles.retain(|provided| *provided != role));
-        self.assignments.retain(|_, roles| !roles.is_empty());
+        let role = role.to_owned();
+        for (holder, _) in self
+            .assignments
+            .clone()
+            .iter()
+            .filter(|(_, roles)| roles.contains(&role))
+        {
+            self.assignments.remove_from(holder, &role);
+        }
         Ok(())
     }
 
     fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), Rejection> {
         let role = to.own_role();
-        self.roles.entry(role.clone()).or_default().insert(grant);
+        self.roles.add_to(role.clone(), [grant]);
         self.assign(to, role)
     }
 
     fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), Rejection> {
         let role = to.own_role();
-        let grants = self.roles.entry(role.clone()).or_default();
+        let mut grants = self.roles.remove(&role).unwrap_or_default();
         grants.remove(grant);
-        if grants.is_empty() {
+        self.roles.insert(role.clone(), grants);
+        if self.roles[&role].is_empty() {
             self.remove_role(&role)
         } else {
             Ok(())
@@ -211,7 +225,7 @@ impl Access {
         if after.evaluate(None, &Action::to(Right::Administer)).is_allowed() {
             return Err("anonymous clients cannot be administrators".to_owned());
         }
-        if after.to_bytes().len() > limits::ACCESS_BYTES_MAX {
+        if after.encoded_bytes() > limits::ACCESS_BYTES_MAX {
             return Err(format!(
                 "the ACLs, roles and tokens would exceed {} bytes",
                 limits::ACCESS_BYTES_MAX
@@ -221,35 +235,27 @@ impl Access {
     }
 
     fn add_acls(&mut self, acls: Vec<(Holder, Acl)>) -> Result<(), Rejection> {
+        let mut added: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (to, acl) in acls {
             let (Holder::Principal { name } | Holder::Group { name }) = &to;
             check_principal(name)?;
             acl.validate().map_err(|reason| ("access_invalid", reason))?;
-            self.acls.entry(to).or_default().insert(acl);
+            added.entry(to).or_default().push(acl);
         }
+        added.into_iter().for_each(|(to, acls)| self.acls.add_to(to, acls));
         let max = limits::ACCESS_BYTES_MAX / 2;
-        if self.acls.to_bytes().len() > max {
+        if self.acls.encoded_bytes() > max {
             let message = format!("the ACLs would exceed the limit of {max} bytes: delete some, or use prefixes");
             return Err(("access_invalid", message));
         }
         Ok(())
     }
 
-    fn remove_acl(&mut self, from: &Holder, acl: &Acl) {
-        if self
-            .acls
-            .get_mut(from)
-            .is_some_and(|acls| acls.remove(acl) && acls.is_empty())
-        {
-            self.acls.remove(from);
-        }
-    }
-
     fn assign(&mut self, to: Holder, role: String) -> Result<(), Rejection> {
         let (Holder::Principal { name } | Holder::Group { name }) = &to;
         check_principal(name)?;
         self.role(&role).ok_or_else(|| unknown_role(&role))?;
-        self.assignments.entry(to).or_default().insert(role);
+        self.assignments.add_to(to, [role]);
         Ok(())
     }
 

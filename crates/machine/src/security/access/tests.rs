@@ -12,8 +12,7 @@ fn access(provided: &[(&str, &str)]) -> Access {
     access.roles.insert("clerk".into(), clerk.into());
     access.roles.insert("nothing".into(), BTreeSet::new());
     for (to, role) in provided {
-        let roles = access.assignments.entry(Holder::from(*to)).or_default();
-        roles.insert((*role).to_owned());
+        access.assignments.add_to(Holder::from(*to), [(*role).to_owned()]);
     }
     access
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::measured_map::MeasuredMap;
 use super::{change, grant};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::tables::model::json::quoted;
@@ -212,11 +213,11 @@ pub struct Access {
     /// Whether permissions are enforced. If so, anonymous clients have only the roles assigned to them.
     pub required: bool,
     /// Custom roles, in addition to the built-in ones.
-    pub roles: BTreeMap<String, BTreeSet<Grant>>,
+    pub roles: MeasuredMap<String, BTreeSet<Grant>>,
     /// The roles assigned to each holder.
-    pub assignments: BTreeMap<Holder, BTreeSet<String>>,
+    pub assignments: MeasuredMap<Holder, BTreeSet<String>>,
     /// The tokens that have not been revoked.
-    pub tokens: BTreeMap<TokenId, Token>,
+    pub tokens: MeasuredMap<TokenId, Token>,
     /// The voters whose owners recently reported that all administrator credentials are lost, with the time of each
     /// report.
     pub claims: BTreeMap<NodeId, TimeMs>,
@@ -224,7 +225,7 @@ pub struct Access {
     /// administrator.
     pub reclaimed: bool,
     /// The Kafka ACLs. They are stored and transferred separately, because the encoding of the other fields is frozen.
-    pub acls: BTreeMap<Holder, BTreeSet<Acl>>,
+    pub acls: MeasuredMap<Holder, BTreeSet<Acl>>,
 }
 
 impl Codec for Access {
@@ -244,7 +245,7 @@ impl Codec for Access {
             tokens: Codec::decode(reader)?,
             claims: Codec::decode(reader)?,
             reclaimed: Codec::decode(reader)?,
-            acls: BTreeMap::new(),
+            acls: MeasuredMap::default(),
         })
     }
 }
@@ -279,6 +280,13 @@ impl Verdict<'_> {
 }
 
 impl Access {
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        let maps = self.roles.encoded_bytes() + self.assignments.encoded_bytes() + self.tokens.encoded_bytes();
+        let bytes = maps + self.claims.to_bytes().len() + 2 * size_of::<bool>();
+        debug_assert_eq!(bytes, self.to_bytes().len());
+        bytes
+    }
+
     /// Returns the grants of a role, or `None` if the role does not exist.
     #[must_use]
     pub fn role(&self, name: &str) -> Option<&BTreeSet<Grant>> {
@@ -388,17 +396,17 @@ impl Access {
             return;
         }
         self.required |= other.required;
-        self.roles.extend(other.roles);
-        self.tokens.extend(other.tokens);
-        for (to, roles) in other.assignments {
-            self.assignments.entry(to).or_default().extend(roles);
+        self.roles.insert_all(&other.roles);
+        self.tokens.insert_all(&other.tokens);
+        for (to, roles) in other.assignments.iter() {
+            self.assignments.add_to(to.clone(), roles.clone());
         }
     }
 
     /// Prepares the state for a new cluster that was copied from another one. The original cluster's tokens are
     /// invalidated, and the owner of the copy may create an administrator.
     pub(crate) fn forget_tokens(&mut self) {
-        self.tokens.clear();
+        self.tokens = MeasuredMap::default();
         self.reclaimed = true;
     }
 

@@ -8,4 +8,5 @@ pub(crate) mod backups;
 pub(crate) mod certificates;
 pub(crate) mod change;
 pub(crate) mod grant;
+mod measured_map;
 pub(crate) mod tls;

@@ -145,7 +145,7 @@ pub struct ClusterCatalog {
     /// The description of each node's continuous backup settings. Nodes on which it is disabled are omitted.
     pub backup_configurations: BTreeMap<NodeId, String>,
     /// The SCRAM-SHA-512 keys of the tokens that were created at level 3 or later.
-    pub scram_sha512: Section<BTreeMap<crate::TokenId, crate::ScramSha512Keys>>,
+    pub scram_sha512: crate::SharedMap<crate::TokenId, crate::ScramSha512Keys>,
     /// The pause of calls to other systems.
     pub calls: crate::calls::model::Control,
 }

@@ -64,7 +64,7 @@ enum Job {
     Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
     Fetch(String, Offset, usize, ReplySender<Fetched>),
     Aborted(String, Range<Offset>, ReplySender<Vec<kafka::Aborted>>),
-    Producers(Vec<u8>, ReplySender<kafka::ProducerPage>),
+    Producers(kafka::ProducerQuery, ReplySender<kafka::ProducerPage>),
     Transactions(String, usize, ReplySender<Vec<(String, kafka::Transaction)>>),
     Changes(ChangesRequest, ReplySender<ChangePage>),
     SourcePage(String, PageRequest, ReplySender<SourcePage>),
@@ -327,7 +327,7 @@ impl Reader {
                 Job::Aborted(stream, offsets, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.aborted(&stream, offsets))));
                 }
-                Job::Producers(cursor, reply) => drop(reply.send(self.catch_panic(|reader| reader.producers(&cursor)))),
+                Job::Producers(query, reply) => drop(reply.send(self.catch_panic(|reader| reader.producers(&query)))),
                 Job::Transactions(from, count, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.transactions(&from, count))));
                 }

@@ -21,8 +21,8 @@ impl Readers {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn producers(&self, cursor: Vec<u8>) -> Result<kafka::ProducerPage, ReadError> {
-        self.dispatch(|reply| Job::Producers(cursor.clone(), reply)).await
+    pub async fn producers(&self, query: kafka::ProducerQuery) -> Result<kafka::ProducerPage, ReadError> {
+        self.dispatch(|reply| Job::Producers(query.clone(), reply)).await
     }
 
     /// See [`machine::Topics::transactions`].
@@ -41,9 +41,9 @@ impl Reader {
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
-    pub(super) fn producers(&self, cursor: &[u8]) -> Result<kafka::ProducerPage, ReadError> {
+    pub(super) fn producers(&self, query: &kafka::ProducerQuery) -> Result<kafka::ProducerPage, ReadError> {
         let shared = self.shared.read();
-        let found = kafka::producers(shared.machine.catalog(), &shared.state, cursor);
+        let found = kafka::producers(shared.machine.catalog(), &shared.state, query);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 

@@ -51,7 +51,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "kafka-import",
-        features: &[Feature::KafkaImports, Feature::RecordSummaries],
+        features: &[Feature::KafkaImports, Feature::RecordSummaries, Feature::ProducerIndex],
         run: |cluster| Box::pin(import_kafka(cluster)),
     },
     Step {

@@ -17,7 +17,7 @@ fn open_large(disk: &CrashDisk, end: u64) -> Result<Streams, Error> {
         Path::new(DIRECTORY),
         LARGE,
         &positions,
-        &Arc::default(),
+        &BTreeMap::new(),
     )
 }
 
@@ -103,7 +103,7 @@ async fn index_files_are_deleted_with_their_segments() {
     let crashed = disk.kill();
     open_large(&crashed, third.0).unwrap();
     assert_eq!(index_files(&crashed).len(), 1, "the second segment can grow again");
-    streams.trim(&Arc::new([(STREAM.to_owned(), third)].into()));
+    streams.trim([(STREAM.to_owned(), Some(third))].into());
     streams.flush().unwrap();
     let trimmed = streams.trimmed();
     streams.remove_trimmed(&trimmed).run().unwrap();

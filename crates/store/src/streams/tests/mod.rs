@@ -43,7 +43,7 @@ fn open(disk: &CrashDisk, positions: &[(&str, u64)]) -> Result<Streams, Error> {
         Path::new(DIRECTORY),
         OPTIONS,
         &positions,
-        &Arc::default(),
+        &BTreeMap::new(),
     )
 }
 
@@ -237,7 +237,7 @@ async fn sparse_index_finds_every_event() {
         Path::new(DIRECTORY),
         large,
         &BTreeMap::new(),
-        &Arc::default(),
+        &BTreeMap::new(),
     )
     .unwrap();
     fill(&mut streams, STREAM, 3000);
@@ -249,7 +249,7 @@ async fn sparse_index_finds_every_event() {
         Path::new(DIRECTORY),
         large,
         &positions,
-        &Arc::default(),
+        &BTreeMap::new(),
     )
     .unwrap();
     let wanted = expected(0..3000);
@@ -510,13 +510,13 @@ async fn streams_work_on_real_files() {
     let directory = tempfile::tempdir().unwrap();
     let environment = environment::real::environment();
     let path = directory.path().join("streams");
-    let mut streams = Streams::open(&environment, &path, OPTIONS, &BTreeMap::new(), &Arc::default()).unwrap();
+    let mut streams = Streams::open(&environment, &path, OPTIONS, &BTreeMap::new(), &BTreeMap::new()).unwrap();
     fill(&mut streams, STREAM, 300);
     streams.sync().unwrap();
     drop(streams);
     assert!(path.join(STREAM).join("00000000000000000000.segment").exists());
     let positions = BTreeMap::from([(STREAM.to_owned(), Offset(150))]);
-    let mut streams = Streams::open(&environment, &path, OPTIONS, &positions, &Arc::default()).unwrap();
+    let mut streams = Streams::open(&environment, &path, OPTIONS, &positions, &BTreeMap::new()).unwrap();
     fill(&mut streams, STREAM, 300);
     assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
 }

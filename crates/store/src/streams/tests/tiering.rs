@@ -24,7 +24,7 @@ fn open_with(disk: &CrashDisk, end: u64, offloaded: &Arc<Offloaded>) -> Result<S
         .then(|| (STREAM.to_owned(), Offset(end)))
         .into_iter()
         .collect();
-    let (environment, starts) = (disk.environment(), Arc::default());
+    let (environment, starts) = (disk.environment(), BTreeMap::new());
     Streams::open_tiered(
         &environment,
         Path::new(DIRECTORY),

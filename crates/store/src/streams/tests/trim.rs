@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn starts(start: u64) -> Arc<BTreeMap<String, Offset>> {
-    Arc::new(BTreeMap::from([(STREAM.to_owned(), Offset(start))]))
+fn starts<T>(start: T) -> BTreeMap<String, T> {
+    BTreeMap::from([(STREAM.to_owned(), start)])
 }
 
 fn open_at(disk: &CrashDisk, start: u64, end: u64) -> Result<Streams, Error> {
@@ -13,12 +13,12 @@ fn open_at(disk: &CrashDisk, start: u64, end: u64) -> Result<Streams, Error> {
         Path::new(DIRECTORY),
         OPTIONS,
         &positions,
-        &starts(start),
+        &starts(Offset(start)),
     )
 }
 
 fn trim(streams: &mut Streams, start: u64) {
-    streams.trim(&starts(start));
+    streams.trim(starts(Some(Offset(start))));
     streams.flush().unwrap();
 }
 
@@ -334,8 +334,8 @@ fn assert_same_as_if_it_never_crashed(disk: &CrashDisk, history: &[(u64, u64)]) 
 async fn deleted_stream_files_are_removed_once_durable() {
     let (disk, mut streams) = filled();
     let (files_before, end) = (files(&disk), streams.next(STREAM));
-    streams.trim(&starts(end.0));
-    streams.trim(&Arc::default());
+    streams.trim(starts(Some(end)));
+    streams.trim(starts(None));
     streams.flush().unwrap();
     assert!(streams.reader().spans().is_empty() && streams.tails.is_empty());
     streams.remove_trimmed(&Trimmed::default()).run().unwrap();
