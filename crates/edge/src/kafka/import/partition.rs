@@ -84,6 +84,10 @@ pub(super) struct Partition {
     is_restarted: bool,
     /// Whether a lag can explain a key that differs. Otherwise, the source has lost records.
     pub has_lagged: bool,
+    /// See [`ImportedTopic::has_diverged`].
+    pub has_diverged: bool,
+    /// Whether the search is next. It alternates with the comparisons, which must keep checking the anchor.
+    is_search_next: bool,
     faults: [Option<Fault>; 3],
     /// The number of the request that last served each kind of work.
     pub turns: [u64; 3],
@@ -108,6 +112,7 @@ impl Partition {
 
     pub fn configure(&mut self, topic: &Topic, copy: &ImportedTopic) {
         self.tombstone_time = Duration::from_millis(topic.number(Config::TOMBSTONE_MS).unwrap_or(0));
+        self.has_diverged |= copy.has_diverged;
         (self.is_complete, self.is_purged) = (copy.is_complete, is_purged(&copy.source_name));
     }
 
@@ -116,7 +121,7 @@ impl Partition {
         let end = self.local.end;
         self.remote = Some(remote);
         if remote.end < end {
-            (self.is_anchored, self.has_lagged) = (false, false);
+            (self.is_anchored, self.has_diverged) = (false, true);
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
         self.goal.get_or_insert(remote.stable);
@@ -147,8 +152,13 @@ impl Partition {
             self.current_at = Some(now);
         }
         let first = self.local.start.max(remote.start).min(end);
-        if self.compared < first || self.compared == first && !self.unmatched.is_repeating() {
+        if self.compared < first
+            || self.compared == first && (!self.unmatched.is_repeating() || self.unmatched.search.is_some())
+        {
             self.restart_verification(first);
+        }
+        if let Some(search) = self.unmatched.search.as_mut().filter(|it| it.end <= first) {
+            *search = first..self.compared;
         }
         Ok(())
     }
@@ -173,9 +183,11 @@ impl Partition {
             }
             Work::Copy if self.faults[Work::Verify as usize].is_none() => (self.local.end, remote.stable),
             Work::Verify if self.is_deferred && self.local.end < remote.stable => return None,
-            Work::Verify if self.unmatched.search.is_some() => {
-                (self.unmatched.search?.max(self.local.start), self.compared)
-            }
+            Work::Verify if self.is_searching() => self
+                .unmatched
+                .search
+                .as_ref()
+                .map(|it| (it.start.max(self.local.start), it.end))?,
             Work::Verify if self.compared < self.local.end || !self.is_anchored => {
                 let repeats = !self.skips_anchor || !self.is_anchored;
                 let last = self
@@ -233,6 +245,10 @@ impl Partition {
         (self.compared_at, self.is_restarted, self.skips_anchor) = (None, false, false);
     }
 
+    fn is_searching(&self) -> bool {
+        self.unmatched.search.is_some() && (self.is_search_next || self.is_anchored && self.compared >= self.local.end)
+    }
+
     fn is_observed(&self, now: Instant) -> bool {
         self.compared_at.is_some_and(|time| now - time < UNOBSERVED_TIME_MIN)
     }
@@ -247,7 +263,7 @@ impl Partition {
         now: Instant,
     ) -> Result<Offset, Failure> {
         let next = theirs.next;
-        if self.unmatched.search.is_some() {
+        if self.is_searching() {
             self.unmatched.search_in(&theirs.records, &ours);
             return Ok(next);
         }
@@ -266,27 +282,28 @@ impl Partition {
         }
         let last = ours.last().map(Anchor::of).max(theirs.records.last().map(Anchor::of));
         self.unmatched
-            .compare(theirs, ours, offsets.end)
+            .compare(theirs, ours, self.compared..offsets.end)
             .map_err(Failure::Permanent)?;
         self.anchor = self.anchor.max(last);
         Ok(next)
     }
 
     pub fn record_comparison(&mut self, next: Offset, now: Instant) -> Result<(), Failure> {
-        if self.unmatched.search.is_some() {
-            self.compared_at = self.is_observed(now).then_some(now);
-            self.unmatched.advance_search(next, self.compared);
+        if self.is_searching() {
+            self.is_search_next = false;
+            self.unmatched.advance_search(next);
         } else {
             self.compared_at = Some(now);
             self.skips_anchor = next <= self.compared && self.compared < self.local.end;
             (self.compared, self.is_anchored) = (self.compared.max(next), true);
-            self.unmatched.search_if_due(self.compared);
+            self.is_search_next = true;
         }
+        self.unmatched.search_if_due(self.compared);
         if let Some(verified) = self.unmatched.end_pass(self.verified, self.compared) {
             (self.verified, self.compared) = (verified, verified);
             self.anchor.take_if(|it| it.offset >= verified);
         }
-        self.is_restarted &= self.compared < self.local.end;
+        self.is_restarted &= self.compared < self.local.end || self.unmatched.search.is_some();
         if self.unmatched.is_stale(self.compared) && !self.needs_new_copy() {
             return Err(Failure::Permanent(DIVERGED.to_owned()));
         }
@@ -296,15 +313,17 @@ impl Partition {
 
     /// Returns whether the copy has keys whose tombstones it may have missed.
     pub fn needs_new_copy(&self) -> bool {
-        self.has_lagged && self.unmatched.is_stale(self.compared) && !self.unmatched.lacks_record(self.compared)
+        self.has_lagged
+            && !self.has_diverged
+            && self.unmatched.is_stale(self.compared)
+            && !self.unmatched.lacks_record(self.compared)
     }
 
     pub fn record(&mut self, work: Work, result: Result<(), Failure>, now: Instant) {
         if work == Work::List && result.is_err() {
             self.interrupt();
         }
-        // After a truncation, the copy may have the only instance of a record, and must not be discarded.
-        self.has_lagged &= !matches!((work, &result), (Work::Verify, Err(Failure::Permanent(_))));
+        self.has_diverged |= matches!((work, &result), (Work::Verify, Err(Failure::Permanent(_))));
         self.is_deferred &= work != Work::Verify;
         let fault = &mut self.faults[work as usize];
         let since = fault.as_ref().map_or(now, |fault| fault.since);
@@ -489,7 +508,17 @@ mod tests {
     }
 
     #[test]
-    fn copy_without_lag_is_never_discarded() {
+    fn only_lagging_copy_is_discarded() {
+        assert!(!verify(
+            &mut Partition {
+                has_lagged: true,
+                has_diverged: true,
+                ..Partition::default()
+            },
+            "a..c",
+            "ab.c",
+            0
+        ));
         assert!(!verify(&mut Partition::default(), "a..c", "ab.c", 0));
     }
 

@@ -240,6 +240,7 @@ impl Copier {
             self.due.offsets = self.after(began, POLL_INTERVAL);
         }
         if migration.paused {
+            self.groups_error = None;
             self.copies.interrupt();
         }
         for _ in 0..COMPARISONS_MAX {
@@ -291,6 +292,7 @@ impl Copier {
                     .map(|problem| (topic.source_name.clone(), problem)),
             );
             for partition in partitions.clone() {
+                topic.has_diverged |= partition.has_diverged;
                 if !partition.has_lagged {
                     topic.lagged.remove(&partition.number);
                 }

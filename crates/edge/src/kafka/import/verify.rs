@@ -3,6 +3,7 @@
 //! Each comparison repeats the last verified offset. If the source truncates any verified record, it also loses that one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use kafka::fetched::{CommittedRecords, FetchedBatch};
@@ -54,8 +55,8 @@ pub(super) struct Unmatched {
     end_key: Option<Digest>,
     /// The offset that the first of several passes has verified.
     pass_end: Option<Offset>,
-    /// The position of the search for the values that unmatched tombstones delete. The comparison waits for it.
-    pub search: Option<Offset>,
+    /// The offsets that remain to be searched for the values that unmatched tombstones delete.
+    pub search: Option<Range<Offset>>,
 }
 
 struct Mismatch {
@@ -74,12 +75,13 @@ fn key_of(record: &Record) -> Digest {
 }
 
 impl Unmatched {
-    /// Compares the records of one range of offsets. Neither cluster had a record at or after `end` when they were read.
+    /// Compares the records of one range of offsets. Those before `start` have been compared already, and neither cluster had one
+    /// at or after `end`.
     pub fn compare(
         &mut self,
         theirs: CommittedRecords,
         ours: Vec<(Offset, Record)>,
-        end: Offset,
+        Range { start, end }: Range<Offset>,
     ) -> Result<(), String> {
         if theirs.has_gap {
             self.deadline_min = end;
@@ -99,7 +101,10 @@ impl Unmatched {
             if theirs.is_some() && ours.is_some() && theirs != ours {
                 return Err(DIVERGED.to_owned());
             }
-            self.track(offset, theirs.as_ref(), ours.as_ref(), end);
+            // A repeated tombstone must not reset its search.
+            if offset >= start || theirs == ours || theirs.iter().chain(&ours).any(|it| it.value.is_some()) {
+                self.track(offset, theirs.as_ref(), ours.as_ref(), end);
+            }
         }
         if self.keys.len() > UNMATCHED_MAX {
             self.end_key = self.keys.keys().nth(UNMATCHED_MAX / 2).copied();
@@ -136,16 +141,17 @@ impl Unmatched {
     /// Starts the search if no later record has replaced an unmatched tombstone.
     pub fn search_if_due(&mut self, compared: Offset) {
         if self.overdue(compared).any(|it| it.tombstone.is_some()) {
-            self.search = Some(Offset(0));
+            self.search.get_or_insert(Offset(0)..compared);
         }
     }
 
     pub fn search_in(&mut self, theirs: &[(Offset, Record)], ours: &[(Offset, Record)]) {
+        let end = self.search.as_ref().map(|it| it.end);
         for (is_source, records) in [(true, theirs), (false, ours)] {
             for (offset, record) in records {
                 if let Some(mismatch) = self.keys.get_mut(&key_of(record))
                     && mismatch.is_at_source == is_source
-                    && Some(*offset) <= mismatch.tombstone
+                    && (Some(*offset)..end).contains(&mismatch.tombstone)
                 {
                     mismatch.has_value = record.value.is_some();
                 }
@@ -153,10 +159,11 @@ impl Unmatched {
         }
     }
 
-    pub fn advance_search(&mut self, next: Offset, compared: Offset) {
-        self.search = Some(next).filter(|next| *next < compared);
-        if self.search.is_none() {
-            self.keys.retain(|_, it| it.tombstone.take().is_none() || it.has_value);
+    pub fn advance_search(&mut self, next: Offset) {
+        self.search.iter_mut().for_each(|it| it.start = it.start.max(next));
+        if let Some(ended) = self.search.take_if(|it| it.is_empty()) {
+            self.keys
+                .retain(|_, it| it.tombstone.take_if(|offset| *offset < ended.end).is_none() || it.has_value);
         }
     }
 
@@ -184,7 +191,7 @@ impl Unmatched {
 
     /// Returns whether the latest value of a key differs, given that all records before `compared` have been compared.
     pub fn is_stale(&self, compared: Offset) -> bool {
-        self.search.is_none() && self.overdue(compared).next().is_some()
+        self.search.is_none() && self.overdue(compared).any(|it| it.tombstone.is_none())
     }
 
     /// Returns whether the source has a value that the copy lacks or has deleted. A missed tombstone cannot explain that.

@@ -96,6 +96,8 @@ pub struct ImportedTopic {
     pub initial_starts: Vec<Offset>,
     /// The partitions that may have missed a tombstone. In any other, a key that differs means that the source has lost records.
     pub lagged: BTreeSet<u32>,
+    /// Whether the source has lost records. The copy may have their only instance, so it is never discarded automatically.
+    pub has_diverged: bool,
 }
 
 record!(ImportedTopic {
@@ -105,7 +107,8 @@ record!(ImportedTopic {
     is_complete,
     total,
     initial_starts,
-    lagged
+    lagged,
+    has_diverged
 });
 
 /// The offsets to set or delete, by group.
