@@ -50,6 +50,7 @@ pub use revocation::first_certificate_as_pem;
 pub use tls_reloader::{Accepted, Purpose, TlsReloader};
 pub use token::{ANY_CLUSTER, TokenText, hash};
 pub use token_file::TokenFile;
+pub use watched::Watched;
 
 // Aliases for the names that release 0.2.0 exported. cargo-semver-checks counts a hidden item as public API only if it
 // is also deprecated.

@@ -16,7 +16,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 type Parse<T, const N: usize> = Box<dyn Fn(&[Vec<u8>; N]) -> Result<T, Error> + Send + Sync>;
 
 /// The parsed contents of `N` files.
-pub(crate) struct Watched<T, const N: usize> {
+pub struct Watched<T, const N: usize> {
     /// The name of the contents in log messages.
     what: &'static str,
     paths: [PathBuf; N],
@@ -36,6 +36,9 @@ struct State<T, const N: usize> {
 
 impl<T: Clone, const N: usize> Watched<T, N> {
     /// Reads and parses the files.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read, or `parse` rejects them.
     pub fn open(
         clock: &Arc<dyn Clock>,
         what: &'static str,
@@ -60,7 +63,7 @@ impl<T: Clone, const N: usize> Watched<T, N> {
     }
 
     /// Sets the minimum interval between checks of the files.
-    pub fn with_interval(self, interval: Duration) -> Self {
+    pub(crate) fn with_interval(self, interval: Duration) -> Self {
         Watched { interval, ..self }
     }
 

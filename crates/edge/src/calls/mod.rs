@@ -15,6 +15,16 @@ use crate::service::{Api, Written};
 problems!(ReadProblems: READ, &[Code::NoLeader, Code::NotLeader, Code::OutcomeUnknown]);
 problems!(ChangeProblems: WRITE, &[Code::NotFound, Code::ChangeRefused]);
 
+/// The response to pausing calls.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+pub(crate) struct CallsPaused {
+    /// The log entry that applied the request.
+    index: u64,
+    /// Present if no application declares the endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
 impl Parameters for CallsParameters {
     const NAMES: &'static [&'static str] = &["failed", "key", "limit", "cursor"];
 }
@@ -99,9 +109,9 @@ pub(crate) async fn cancel(
 #[utoipa::path(
     post, path = "/v1/calls/pause", tag = "applications", operation_id = "pause_calls",
     request_body(content = CallPauseRequest, description = "The endpoint, if any.", example = json!({"endpoint": "payments"})),
-    responses((status = 200, description = "The entry that paused them.", body = CallsChanged), ChangeProblems),
+    responses((status = 200, description = "The entry that paused them.", body = CallsPaused), ChangeProblems),
 )]
-pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsChanged>, ApiError> {
+pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsPaused>, ApiError> {
     set_paused(&api, true, request).await
 }
 
@@ -113,7 +123,7 @@ pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsCha
     request_body(content = CallPauseRequest, description = "The endpoint, if any.", example = json!({})),
     responses((status = 200, description = "The entry that resumed them.", body = CallsChanged), ChangeProblems),
 )]
-pub(crate) async fn resume(api: Api, request: Request) -> Result<Written<CallsChanged>, ApiError> {
+pub(crate) async fn resume(api: Api, request: Request) -> Result<Written<CallsPaused>, ApiError> {
     set_paused(&api, false, request).await
 }
 
@@ -134,10 +144,17 @@ async fn resolve(
         .await
 }
 
-async fn set_paused(api: &Api, is_paused: bool, request: Request) -> Result<Written<CallsChanged>, ApiError> {
+async fn set_paused(api: &Api, is_paused: bool, request: Request) -> Result<Written<CallsPaused>, ApiError> {
     let request = api.buffer_json(request, "an endpoint").await?;
     let CallPauseRequest { endpoint, .. } = request.parse_json("{\"endpoint\"}, or {} for all endpoints")?;
+    let warning = endpoint
+        .as_ref()
+        .filter(|_| is_paused)
+        .and_then(|name| service::unknown_endpoint(&api.cluster.catalog(), name));
     let body = Body::PauseCalls(Pause { endpoint, is_paused });
-    api.commit(request, body, true, |index| CallsChanged::new(index.0))
-        .await
+    api.commit(request, body, true, |index| CallsPaused {
+        index: index.0,
+        warning,
+    })
+    .await
 }

@@ -1,8 +1,10 @@
 //! Reads the calls in this node's state.
 
+use std::collections::BTreeSet;
+
 use client::wire::{CallCount, CallFailure, CallList, CallRecord, CallSummary, CallsParameters, PlanCheck, Verdict};
 use machine::calls::{ListRequest, Request, StoredCall};
-use machine::{PlanApplication, ReadError, Safeguards};
+use machine::{Catalog, PlanApplication, ReadError, Safeguards};
 use serde_json::Value;
 
 use crate::codes::ApiError;
@@ -95,4 +97,16 @@ pub(crate) fn check_plan(api: &Api, plan: &PlanApplication, safeguards: &Safegua
         Verdict::Refused,
         state.obstacle(&api.cluster.catalog(), &plan.manifest, contract)?,
     ))
+}
+
+/// Returns a warning if no version of any application declares an endpoint.
+pub(super) fn unknown_endpoint(catalog: &Catalog, name: &String) -> Option<String> {
+    let contracts = catalog.contracts.values().flat_map(|versions| versions.values());
+    let known: BTreeSet<_> = contracts.flat_map(|contract| &contract.endpoints).collect();
+    (!known.contains(name)).then(|| {
+        format!(
+            "no application declares the endpoint {name:?}. Check its spelling; the declared endpoints are {:?}",
+            Vec::from_iter(known)
+        )
+    })
 }

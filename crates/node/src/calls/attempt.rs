@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::channel::{Notify, Semaphore, mpsc, oneshot};
+use environment::channel::{Notify, mpsc, oneshot};
 use environment::{Environment, Instant, timeout};
 use machine::calls::{CallRef, CallResult, GaveUp, Request, Step, Update};
 use parking_lot::Mutex;
@@ -14,8 +14,8 @@ use super::committer::{Beginning, Ended};
 use super::connection::{Connection, Error, Received};
 use super::{Calls, Endpoint};
 
-/// The memory for results that are not committed yet. If the log stalls, attempts stop at this limit.
-const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
+/// The shortest time for which status 409 is taken to mean that an earlier request is still in progress.
+const CONFLICT_TIME_MIN: Duration = Duration::from_secs(60);
 /// The size that is counted for a result besides its response.
 const RESULT_OVERHEAD_BYTES: usize = 4 << 10;
 /// The time after which an unused connection is closed.
@@ -48,7 +48,6 @@ pub(super) struct Sender {
     calls: Arc<Calls>,
     results: mpsc::UnboundedSender<Ended>,
     beginnings: mpsc::UnboundedSender<Beginning>,
-    uncommitted: Arc<Semaphore>,
     /// The unused connections of each endpoint, with the time of their last use, in ascending order.
     idle: Mutex<BTreeMap<String, Vec<(Instant, Connection)>>>,
     /// Notified when an attempt has ended.
@@ -67,7 +66,6 @@ impl Sender {
             calls,
             results,
             beginnings,
-            uncommitted: Arc::new(Semaphore::new(UNCOMMITTED_BYTES_MAX)),
             idle: Mutex::default(),
             ended: Notify::new(),
         }
@@ -99,7 +97,7 @@ impl Sender {
         match outcome {
             Ok(result) => {
                 let bytes = (result.bytes() + RESULT_OVERHEAD_BYTES) as u32;
-                let permit = self.uncommitted.clone().acquire_many_owned(bytes).await.ok();
+                let permit = self.calls.uncommitted.clone().acquire_many_owned(bytes).await.ok();
                 let step = Step::End { result };
                 self.results.send((Update { call, step }, permit)).ok();
                 self.calls.schedule.lock().forget(id);
@@ -117,9 +115,9 @@ impl Sender {
 
     async fn send_repeatable(&self, job: &Job) -> Result<CallResult, Retry> {
         let received = timeout(&self.environment, job.timeout, self.exchange(job)).await;
-        let received = received.map_err(|_| TIMED_OUT)??;
+        let (received, was_resent) = received.map_err(|_| TIMED_OUT)??;
         let status = received.response.status;
-        if job.endpoint.retries(status) {
+        if job.endpoint.retries(status) || status == 409 && self.may_be_in_progress(job, was_resent) {
             let delay = received.retry_after(self.environment.clock.wall_ms());
             let delay = delay.unwrap_or_default().min(RETRY_AFTER_MAX);
             return Err(Retry(format!("the endpoint responded with status {status}"), delay));
@@ -128,25 +126,38 @@ impl Sender {
         Ok(CallResult::Response { response })
     }
 
-    /// Sends the request over an idle connection, or over a new one if there is none or if it fails. The server may have
-    /// just closed an idle connection.
-    async fn exchange(&self, job: &Job) -> Result<Received, Error> {
-        if let Some(connection) = self.take_idle(&job.request.endpoint)
-            && let Ok(received) = self.exchange_on(connection, job).await
-        {
-            return Ok(received);
-        }
-        self.exchange_on(Connection::open(&job.endpoint).await?, job).await
+    fn may_be_in_progress(&self, job: &Job, was_resent: bool) -> bool {
+        let now = self.environment.clock.now();
+        let since = self.calls.schedule.lock().record_conflict(job.call.id, was_resent, now);
+        since.is_some_and(|since| now - since < CONFLICT_TIME_MIN.max(2 * job.endpoint.timeout))
     }
 
-    fn take_idle(&self, endpoint: &str) -> Option<Connection> {
+    /// Sends the request over an idle connection, or over a new one if there is none or if it fails. The server may have
+    /// just closed an idle connection. Also returns whether both were used.
+    async fn exchange(&self, job: &Job) -> Result<(Received, bool), Error> {
+        let idle = self.take_idle(job);
+        let had_idle = idle.is_some();
+        if let Some(connection) = idle
+            && let Ok(received) = self.exchange_on(connection, job).await
+        {
+            return Ok((received, false));
+        }
+        Ok((
+            self.exchange_on(Connection::open(&job.endpoint).await?, job).await?,
+            had_idle,
+        ))
+    }
+
+    fn take_idle(&self, job: &Job) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        let idle = idle.get_mut(endpoint)?;
-        std::iter::from_fn(|| idle.pop()).find_map(|(_, mut connection)| connection.is_open().then_some(connection))
+        let idle = idle.get_mut(&job.request.endpoint)?;
+        // A reload may have changed the address or the trusted CAs.
+        std::iter::from_fn(|| idle.pop())
+            .find_map(|(_, mut it)| (Arc::ptr_eq(&it.endpoint, &job.endpoint) && it.is_open()).then_some(it))
     }
 
     async fn exchange_on(&self, mut connection: Connection, job: &Job) -> Result<Received, Error> {
-        let received = connection.exchange(&job.endpoint, job.call.id, &job.request).await?;
+        let received = connection.exchange(job.call.id, &job.request).await?;
         if !received.response.is_truncated && !job.request.at_most_once {
             let (endpoint, now) = (job.request.endpoint.clone(), self.environment.clock.now());
             self.idle.lock().entry(endpoint).or_default().push((now, connection));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
@@ -15,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use machine::calls::{CallId, Request, Response};
 use machine::limits::{CALL_HEADER_BYTES_MAX, CALL_RESPONSE_BYTES_MAX};
 
-use super::Endpoint;
+use super::{Endpoint, content_coding};
 
 /// The number of headers that a response can have. hyper's default of 100 is too low for a response with many cookies.
 const RESPONSE_HEADERS_MAX: usize = 256;
@@ -57,6 +58,7 @@ fn parse_retry_after(text: &str, wall_ms: u64) -> Option<Duration> {
 }
 
 pub(super) struct Connection {
+    pub endpoint: Arc<Endpoint>,
     sender: SendRequest<Full<Bytes>>,
     /// Performs the I/O. It is polled with each request instead of being spawned, so that nothing is sent after the
     /// executor is dropped.
@@ -64,7 +66,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub async fn open(endpoint: &Endpoint) -> Result<Connection, Error> {
+    pub async fn open(endpoint: &Arc<Endpoint>) -> Result<Connection, Error> {
         let stream = endpoint.network.connect(&endpoint.address).await;
         let mut options = http1::Builder::new();
         // Header names are case-insensitive, but some servers recognize only their usual spelling.
@@ -72,7 +74,11 @@ impl Connection {
         let (sender, driver) = options.handshake(TokioIo::new(stream.map_err(Error::Connect)?)).await?;
         // The pending request reports any error of the connection.
         let driver = driver.map(drop).boxed().fuse();
-        Ok(Connection { sender, driver })
+        Ok(Connection {
+            endpoint: endpoint.clone(),
+            sender,
+            driver,
+        })
     }
 
     /// Returns `false` if the server is known to have closed the connection.
@@ -82,8 +88,8 @@ impl Connection {
     }
 
     /// Sends a request, and reads its response.
-    pub async fn exchange(&mut self, endpoint: &Endpoint, id: CallId, request: &Request) -> Result<Received, Error> {
-        let (outgoing, sender) = (build(endpoint, id, request)?, &mut self.sender);
+    pub async fn exchange(&mut self, id: CallId, request: &Request) -> Result<Received, Error> {
+        let (outgoing, sender) = (build(&self.endpoint, id, request)?, &mut self.sender);
         let exchange = pin!(async {
             sender.ready().await?;
             receive(sender.send_request(outgoing).await?, request).await
@@ -107,6 +113,7 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
     let host = HeaderValue::try_from(&endpoint.authority)?;
     headers.insert(header::HOST, host.clone());
     headers.insert(header::USER_AGENT, HeaderValue::from_static("seachange"));
+    headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     let secrets = endpoint.headers.as_ref().map(|current| current());
     let secrets = secrets
         .iter()
@@ -141,13 +148,23 @@ async fn receive(response: hyper::Response<hyper::body::Incoming>, request: &Req
     }
     let is_truncated = body.len() > CALL_RESPONSE_BYTES_MAX;
     body.truncate(CALL_RESPONSE_BYTES_MAX);
+    let mut response = Response {
+        status: head.status.as_u16(),
+        headers: selected_headers(&head.headers, request),
+        body: body.freeze(),
+        is_truncated,
+    };
+    // An application that negotiates or inspects the coding also decodes it.
+    let is_raw = request.headers.keys().chain(&request.response_headers).any(|name| {
+        ["accept-encoding", "content-encoding"]
+            .iter()
+            .any(|it| is_same_header(it, name))
+    });
+    if let Some(coding) = head.headers.get(header::CONTENT_ENCODING).filter(|_| !is_raw) {
+        content_coding::decode(coding.as_bytes(), &mut response);
+    }
     Ok(Received {
-        response: Response {
-            status: head.status.as_u16(),
-            headers: selected_headers(&head.headers, request),
-            body: body.freeze(),
-            is_truncated,
-        },
+        response,
         retry_after: head.headers.get(header::RETRY_AFTER).cloned(),
     })
 }

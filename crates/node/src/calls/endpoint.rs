@@ -46,27 +46,35 @@ impl Endpoint {
     }
 }
 
-/// The endpoints of a node, by name.
-#[derive(Clone, Default)]
-pub struct Endpoints(pub BTreeMap<String, Arc<Endpoint>>);
+/// Endpoints by name.
+pub type EndpointMap = Arc<BTreeMap<String, Arc<Endpoint>>>;
+
+/// The source of a node's current endpoints.
+#[derive(Clone)]
+pub struct Endpoints(pub Arc<dyn Fn() -> EndpointMap + Send + Sync>);
+
+impl Default for Endpoints {
+    fn default() -> Self {
+        Endpoints(Arc::new(EndpointMap::default))
+    }
+}
 
 impl Endpoints {
     /// Returns an endpoint if the application may call it.
-    pub(crate) fn get(&self, name: &str, application: &str) -> Option<&Arc<Endpoint>> {
-        let endpoint = self.0.get(name);
+    pub(crate) fn get(&self, name: &str, application: &str) -> Option<Arc<Endpoint>> {
+        let endpoint = self.0().get(name).cloned();
         endpoint.filter(|endpoint| endpoint.applications.contains(application))
     }
 
     /// Explains why the application may not call an endpoint, as a clause about this node.
     pub(crate) fn obstacle(&self, name: &str, application: &str) -> Option<String> {
-        match (self.0.contains_key(name), self.get(name, application)) {
+        match (self.0().contains_key(name), self.get(name, application)) {
             (_, Some(_)) => None,
             (true, None) => Some(format!(
-                "its endpoint {name} does not list {application} under `applications`: correct its --endpoints-file, and \
-                 restart it"
+                "its endpoint {name} does not list {application} under `applications`: correct its --endpoints-file"
             )),
             (false, None) => Some(format!(
-                "it has no endpoint {name}: add the endpoint to its --endpoints-file, and restart it"
+                "it has no endpoint {name}: add the endpoint to its --endpoints-file"
             )),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use environment::channel::mpsc;
@@ -56,6 +57,8 @@ struct Cursor {
     review: u64,
     review_at: Instant,
     confirmed_until: Instant,
+    /// The state of cutovers when it last changed. A cutover brings calls that another cluster may have sent.
+    service: Option<machine::Service>,
 }
 
 impl Executor {
@@ -63,7 +66,7 @@ impl Executor {
     pub async fn run(self) {
         // A node without endpoints must still give up on calls at their deadlines.
         let state = &self.watch.state;
-        let is_needed = || !self.calls.endpoints.0.is_empty() || state.catalog().cluster.calls.is_used;
+        let is_needed = || !self.calls.endpoints.0().is_empty() || state.catalog().cluster.calls.is_used;
         state.changed.until(is_needed).await;
         let _clear = ClearOnDrop(&self.calls);
         let (jobs, mut due) = mpsc::unbounded_channel();
@@ -96,7 +99,10 @@ impl Executor {
     }
 
     fn access(&self, catalog: &Catalog, application: &str, endpoint: &str) -> Access {
-        if catalog.cluster.calls.pauses(endpoint) || !catalog.serves_application(application) {
+        if self.calls.is_draining.load(Ordering::SeqCst)
+            || catalog.cluster.calls.pauses(endpoint)
+            || !catalog.serves_application(application)
+        {
             return Access::Held;
         }
         let endpoint = self.calls.endpoints.get(endpoint, application);
@@ -147,6 +153,11 @@ impl Executor {
         }
         let (catalog, time) = (self.watch.catalog(), self.clocks.log_time());
         let policy = |application: &str, endpoint: &str| self.access(&catalog, application, endpoint);
+        if cursor.service.as_ref() != Some(&catalog.cluster.service) {
+            cursor.service = Some(catalog.cluster.service.clone());
+            let next = self.watch.state.calls().next_sequence;
+            self.calls.schedule.lock().inherited_before = next;
+        }
         let is_held = |route: &Route| catalog.holds_calls(route);
         self.calls.schedule.lock().release(self.watch.now(), is_held);
         let expired = self.calls.schedule.lock().take_expired(time, &policy);
@@ -223,7 +234,7 @@ impl Executor {
     /// Returns the next attempt of a pending call, or gives up on the call.
     fn job(&self, catalog: &Catalog, call: &CallRef, stored: &StoredCall, sender: &Sender) -> Option<Job> {
         let request = Request::parse(&stored.document).ok()?;
-        let endpoint = self.calls.endpoints.get(&request.endpoint, &call.application)?.clone();
+        let endpoint = self.calls.endpoints.get(&request.endpoint, &call.application)?;
         let left = Duration::from_millis(stored.deadline.0.saturating_sub(self.clocks.log_time().0));
         let reason = if request.at_most_once && !stored.is_unsent(&catalog.cluster.calls) {
             GaveUp::Interrupted

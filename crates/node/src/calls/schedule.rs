@@ -35,6 +35,8 @@ struct Tracked {
     due: Option<Instant>,
     failures: u32,
     last_error: Option<String>,
+    /// The time of the first response with status 409 that was retried.
+    conflict_since: Option<Instant>,
 }
 
 /// The calls of one application to one endpoint that wait for an attempt.
@@ -55,6 +57,8 @@ pub(super) struct Schedule {
     in_progress: BTreeMap<String, usize>,
     /// The routes of the calls that wait for their result handlers.
     held: BTreeSet<Route>,
+    /// The sequence number before which another leader or cluster may have sent the calls.
+    pub inherited_before: u64,
 }
 
 fn lane_of(queued: &Queued) -> (String, String) {
@@ -107,7 +111,20 @@ impl Schedule {
             due,
             failures,
             last_error,
+            conflict_since: None,
         });
+    }
+
+    pub fn has_attempts(&self) -> bool {
+        self.in_progress.values().any(|count| *count > 0)
+    }
+
+    /// Records a response with status 409, and returns the time of the first one. Returns `None` if the endpoint cannot have received an
+    /// earlier request. `was_resent` says whether this attempt has sent two.
+    pub fn record_conflict(&mut self, id: CallId, was_resent: bool, now: Instant) -> Option<Instant> {
+        let call = self.calls.get_mut(&id)?;
+        (was_resent || call.failures > 0 || call.queued.sequence < self.inherited_before)
+            .then(|| *call.conflict_since.get_or_insert(now))
     }
 
     /// Stops tracking a call, because it has a result or no longer exists.

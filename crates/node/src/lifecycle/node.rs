@@ -337,6 +337,7 @@ impl Node {
     /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
     pub fn prepare_to_stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.handle.calls.drain(self.handle.leader.environment()).await;
             let group = &self.handle.group;
             if group.is_leader() && !transfer_leadership(self.handle.leader.environment(), group).await {
                 warn!("no member took over leadership; any remaining members will elect a leader");

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use credentials::{ExternalUrl, HeaderFile, external_network};
+use credentials::{ExternalUrl, HeaderFile, Watched, external_network};
 use environment::Environment;
 use machine::manifest::is_name;
-use node::calls::{Endpoint, Endpoints, SecretHeaders};
+use node::calls::{Endpoint, EndpointMap, Endpoints, SecretHeaders};
 use serde::Deserialize;
 
 const CONCURRENCY_DEFAULT: u64 = 32;
@@ -33,7 +33,7 @@ struct Declaration {
     retry_statuses: BTreeSet<u16>,
 }
 
-/// Reads the file, and the files that it names. `environment` must not use the node's certificate.
+/// Reads the file and the files that it names, now and whenever it changes. `environment` must not use the node's certificate.
 ///
 /// # Errors
 /// Returns the first problem. The message never quotes a URL or a header, because both can contain secrets.
@@ -41,9 +41,22 @@ pub(super) fn open(path: Option<&Path>, environment: &Environment) -> Result<End
     let Some(path) = path else {
         return Ok(Endpoints::default());
     };
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let endpoints = text.and_then(|text| parse(&text, path.parent().unwrap_or(path), environment));
-    endpoints.map_err(|reason| format!("{}: {reason}", path.display()))
+    let (file, network) = (path.to_owned(), environment.clone());
+    let watched = Watched::open(
+        &environment.clock,
+        "the endpoints",
+        [path.to_owned()],
+        move |[bytes]| {
+            let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text".to_owned());
+            let endpoints = text.and_then(|text| parse(text, file.parent().unwrap_or(&file), &network));
+            endpoints.map_err(|why| credentials::Error::File {
+                path: file.clone(),
+                why,
+            })
+        },
+    );
+    let watched = watched.map_err(|error| error.to_string())?;
+    Ok(Endpoints(Arc::new(move || watched.get().0())))
 }
 
 /// Parses the text of an endpoints file. The paths in it are relative to `directory`.
@@ -62,7 +75,7 @@ pub fn parse(text: &str, directory: &Path, environment: &Environment) -> Result<
         let message = mistyped.map_or(message.to_owned(), |(_, expected)| format!("expected {expected}"));
         format!("line {}: {message}", before.matches('\n').count() + 1)
     })?;
-    let mut endpoints = Endpoints::default();
+    let mut endpoints = BTreeMap::new();
     for (name, declaration) in declarations {
         if let Some(invalid) = declaration.applications.iter().chain([&name]).find(|it| !is_name(it)) {
             return Err(format!(
@@ -71,9 +84,10 @@ pub fn parse(text: &str, directory: &Path, environment: &Environment) -> Result<
         }
         let endpoint = declaration.open(directory, environment);
         let endpoint = endpoint.map_err(|reason| format!("endpoint {name}: {reason}"))?;
-        endpoints.0.insert(name, Arc::new(endpoint));
+        endpoints.insert(name, Arc::new(endpoint));
     }
-    Ok(endpoints)
+    let endpoints = EndpointMap::new(endpoints);
+    Ok(Endpoints(Arc::new(move || endpoints.clone())))
 }
 
 impl Declaration {

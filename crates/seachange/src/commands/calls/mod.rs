@@ -3,10 +3,12 @@
 mod resolve;
 pub(crate) mod show;
 
+use client::{HttpRequest, RetryPolicy};
 use environment::Environment;
 use machine::calls::Action;
 
 use crate::cli::connection::ClusterFlags;
+use crate::cli::output;
 
 /// The subcommands of `call`.
 #[derive(Debug, clap::Subcommand)]
@@ -62,10 +64,16 @@ impl PauseArguments {
     async fn run(self, is_paused: bool, environment: &Environment) -> anyhow::Result<()> {
         let (admin, endpoint) = (self.cluster.admin(environment)?, self.endpoint.as_deref());
         let (changed, state) = if is_paused {
-            (admin.pause_calls(endpoint).await?, "paused")
+            // The released type of the response cannot hold the warning.
+            let request = HttpRequest::post("/v1/calls/pause", serde_json::json!({"endpoint": endpoint}).to_string())
+                .repeat(RetryPolicy::Freely);
+            (json::parse(&admin.http().send(&request).await?.body)?, "paused")
         } else {
-            (admin.resume_calls(endpoint).await?, "resumed")
+            (serde_json::to_value(admin.resume_calls(endpoint).await?)?, "resumed")
         };
+        if let Some(warning) = changed["warning"].as_str() {
+            output::progress(format!("warning: {}", output::one_line(warning)));
+        }
         let text = format!("calls to {} are {state}", endpoint.unwrap_or("all endpoints"));
         self.cluster.print(&changed, text)
     }
