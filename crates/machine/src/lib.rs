@@ -104,9 +104,9 @@ pub use ports::{
     Commands, Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks, Event, EventPage, EventView,
     ExpectedLayout, Fetched, Forwarding, LeaderWait, LeaderWaitKind, LossyDocument, MemberStatus, Misuse, NotReady,
     Overview, Pair, PeerReport, Pending, Prefetch, Problem, ProblemKind, Read, ReadError, ReadResponse, ReadValue,
-    Reads, Rehearser, Role, RowSummary, Scanned, Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError,
-    StateRead, StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics,
-    Trap, Trial, TrialResult,
+    ReadView, ReadViews, Reads, Rehearser, Role, RowSummary, Scanned, Schedule, SnapshotFile, SnapshotListing,
+    StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply,
+    TimerBacklog, Topics, Trap, Trial, TrialResult,
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{

@@ -17,6 +17,7 @@ impl Admin {
         parameters: &ExportParameters,
     ) -> Result<ExportedRows, Error> {
         let query = query_string(&[
+            ("view", self.scans.view.clone()),
             ("prefix", parameters.prefix.clone()),
             ("cursor", parameters.cursor.clone()),
         ]);

@@ -17,6 +17,7 @@ mod takeover_dry_run;
 mod timers;
 mod topic;
 mod topic_migration;
+mod views;
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,7 @@ pub struct Admin {
     http: Http,
     /// The version in whose layout each application is read.
     versions: BTreeMap<String, u32>,
+    scans: views::ScanOptions,
 }
 
 impl Admin {
@@ -56,6 +58,7 @@ impl Admin {
         Ok(Admin {
             http: Http::new(environment, options)?,
             versions: BTreeMap::new(),
+            scans: views::ScanOptions::default(),
         })
     }
 
@@ -66,7 +69,7 @@ impl Admin {
     pub fn at(&self, address: impl Into<String>) -> Result<Admin, Error> {
         Ok(Admin {
             http: self.http.at(address)?,
-            versions: self.versions.clone(),
+            ..self.clone()
         })
     }
 
@@ -75,7 +78,7 @@ impl Admin {
     pub fn here(&self) -> Admin {
         Admin {
             http: self.http.here(),
-            versions: self.versions.clone(),
+            ..self.clone()
         }
     }
 
@@ -200,7 +203,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn tables(&self, application: &str) -> Result<TableList, Error> {
-        let path = format!("/v1/apps/{}/tables", escape(application));
+        let query = query_string(&[("view", self.scans.view.clone())]);
+        let path = format!("/v1/apps/{}/tables{query}", escape(application));
         self.http.get_json(&path).await
     }
 

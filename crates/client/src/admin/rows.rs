@@ -19,7 +19,7 @@ impl Admin {
         admin
     }
 
-    fn read_request(&self, application: &str, path: String) -> HttpRequest {
+    pub(super) fn read_request(&self, application: &str, path: String) -> HttpRequest {
         match self.versions.get(application) {
             Some(version) => HttpRequest::get(path).header("seachange-app-version", version.to_string()),
             None => HttpRequest::get(path),
@@ -79,6 +79,8 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn scan_rows(&self, application: &str, table: &str, parameters: &RowsParameters) -> Result<Rows, Error> {
         let query = query_string(&[
+            ("view", self.scans.view.clone()),
+            ("filter", self.scans.filter.clone()),
             ("prefix", parameters.prefix.clone()),
             ("start", parameters.start.clone()),
             ("end", parameters.end.clone()),
@@ -103,6 +105,8 @@ impl Admin {
         parameters: &IndexRowsParameters,
     ) -> Result<Rows, Error> {
         let query = query_string(&[
+            ("view", self.scans.view.clone()),
+            ("filter", self.scans.filter.clone()),
             ("equals", parameters.equals.clone()),
             ("prefix", parameters.prefix.clone()),
             ("start", parameters.start.clone()),

@@ -6,7 +6,7 @@
 //! 4. The intended cluster. After a cutover, the request may then go to the successor.
 //! 5. The permissions that only the cluster that handles the request can check.
 //! 6. The headers that the route does not implement.
-//! 7. The handler.
+//! 7. The read view, if the request names one, and the handler.
 //!
 //! The permission of a read is then checked again. Every response is confined and measured, including an error.
 
@@ -30,6 +30,7 @@ use crate::security::{authenticate, authorize, origin_check};
 use crate::server::connection::HttpService;
 use crate::service::Api;
 use crate::service::handler::HandlerState;
+use crate::tables::views;
 use crate::telemetry::routes::Observation;
 
 impl HttpService for Api {
@@ -122,8 +123,16 @@ impl Exchange<'_> {
         let Some(position) = self.matched.position else {
             return no_such_method(request.method(), request.uri()).into_response();
         };
+        let mut api = self.api.clone();
+        if views::is_named(pattern.text, &request) {
+            request = match Box::pin(views::enter(&mut api, request)).await {
+                Ok(ControlFlow::Continue(request)) => request,
+                Ok(ControlFlow::Break(response)) => return response,
+                Err(error) => return error.into_response(),
+            };
+        }
         let state = HandlerState {
-            api: self.api.clone(),
+            api,
             pattern,
             certificate: self.transport.certificate.clone(),
         };

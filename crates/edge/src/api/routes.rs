@@ -43,7 +43,7 @@ use crate::security::route_permission::RoutePermission::{
 use crate::security::{access, admission, allowed, revoked_certificates, roles, tls, tokens};
 use crate::service::handler::HandlerState;
 use crate::streams::{consumers, records};
-use crate::tables::{conversion, indexes, remainders, table_feed, timers};
+use crate::tables::{conversion, indexes, remainders, table_feed, timers, views};
 use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
 
 /// A handler together with its extractors.
@@ -126,6 +126,7 @@ routes! {
     Serving  Operator Control  DELETE "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_off, Audited(&With(Change, "{app}"), Operation::DisableFeed);
     Serving  Ordinary Stream   GET    "/v1/apps/{app}/tables/{table}/changes" => table_feed::follow, Within(Read, "{app}", "{table}");
     Serving  Operator Control  PUT    "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_on, Audited(&Within(Read, "{app}", "{table}"), Operation::EnableFeed);
+    Serving  Bulk     Data     GET    "/v1/apps/{app}/tables/{table}/count" => tables::count, Within(Read, "{app}", "{table}");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/tables/{table}/digest" => tables::digest, Within(Read, "{app}", "{table}");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/tables/{table}/export" => export::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/indexes/{index}/rows" => indexes::rows, Within(Read, "{app}", "{table}");
@@ -134,6 +135,8 @@ routes! {
     Serving  Bulk     Data     GET    "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field, Within(Read, "{app}", "{table}");
+    Serving  Bulk     Control  POST   "/v1/apps/{app}/views" => views::open, To(See);
+    Serving  Bulk     Control  DELETE "/v1/apps/{app}/views" => views::close, To(See);
     Local    Operator Control  POST   "/v1/backup/accept-loss" => backup_jobs::accept_loss, To(Operate);
     Local    Operator Control  GET    "/v1/backup/jobs" => backup_jobs::show, To(See);
     Local    Operator Control  POST   "/v1/backup/scrub" => backup_jobs::scrub, To(Operate);

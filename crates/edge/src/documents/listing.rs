@@ -2,17 +2,15 @@
 
 use axum::Json;
 use axum::http::Uri;
-use client::wire::{Code, Consistency, DocumentsParameters};
-use serde::Deserialize;
+use client::wire::{Code, DocumentCount, DocumentsParameters};
 
-use super::filter::Filter;
-use super::service::DocumentList;
-use super::service::search::{DocumentCount, Search};
+use super::service::{DocumentList, search};
 use crate::codes::ApiError;
 use crate::http::error_sets::{READ, problems};
-use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::service::Api;
-use crate::tables;
+use crate::tables::search::{CountParameters, FilterParameter};
+use crate::tables::views::ViewParameter;
 
 problems!(ListProblems: READ, &[Code::UnknownTable, Code::UnknownIndex, Code::MigrationFailed]);
 
@@ -28,40 +26,7 @@ impl Parameters for DocumentsParameters {
         "reverse",
         "cursor",
         "consistency",
-    ];
-}
-
-/// The query string of a count.
-#[derive(Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct CountParameters {
-    /// The index to which the bounds apply. If omitted, they apply to the document id.
-    by: Option<String>,
-    /// The values that the index's leading fields must equal: a single value, or a list.
-    equals: Option<String>,
-    /// The prefix with which string values must begin.
-    prefix: Option<String>,
-    /// The inclusive start of the range.
-    start: Option<String>,
-    /// The exclusive end of the range.
-    end: Option<String>,
-    /// The `next` value of the previous response. All other parameters must be unchanged.
-    cursor: Option<String>,
-    /// The consistency of the read.
-    #[serde(default)]
-    consistency: Consistency,
-}
-
-impl Parameters for CountParameters {
-    const NAMES: &'static [&'static str] = &[
-        "by",
-        "equals",
-        "prefix",
-        "start",
-        "end",
-        "filter",
-        "cursor",
-        "consistency",
+        "view",
     ];
 }
 
@@ -75,9 +40,8 @@ impl Parameters for CountParameters {
     get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
     params(
         DocumentsParameters,
-        ("filter" = Option<String>, Query, example = r#"{"year":{"$gte":1960}}"#,
-            description = "A JSON object that maps fields to values, or to the operators `$eq`, `$ne`, `$in`, `$nin`, `$gt`, \
-                `$gte`, `$lt`, `$lte`, `$prefix` and `$exists`. `$and`, `$or` and `$not` combine filters."),
+        FilterParameter,
+        ViewParameter,
     ),
     responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
 )]
@@ -87,7 +51,7 @@ pub(crate) async fn list(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<DocumentsParameters>,
 ) -> Result<Json<DocumentList>, ApiError> {
-    search(collection, &uri, parameters)?.list(&api).await.map(Json)
+    search::list(&api, &collection, &uri, parameters).await.map(Json)
 }
 
 /// Count documents
@@ -98,7 +62,8 @@ pub(crate) async fn list(
     get, path = "/v1/collections/{collection}/count", tag = "documents", operation_id = "count_documents",
     params(
         CountParameters,
-        ("filter" = Option<String>, Query, example = r#"{"year":{"$gte":1960}}"#, description = "A filter, as in a list."),
+        FilterParameter,
+        ViewParameter,
     ),
     responses((status = 200, description = "The count for one page.", body = DocumentCount), ListProblems),
 )]
@@ -108,34 +73,7 @@ pub(crate) async fn count(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<CountParameters>,
 ) -> Result<Json<DocumentCount>, ApiError> {
-    let parameters = DocumentsParameters {
-        by: parameters.by,
-        equals: parameters.equals,
-        prefix: parameters.prefix,
-        start: parameters.start,
-        end: parameters.end,
-        cursor: parameters.cursor,
-        consistency: parameters.consistency,
-        ..DocumentsParameters::default()
-    };
-    search(collection, &uri, parameters)?.count(&api).await.map(Json)
-}
-
-fn search(collection: String, uri: &Uri, parameters: DocumentsParameters) -> Result<Search, ApiError> {
-    let pairs = uri.query().unwrap_or_default().split('&');
-    let filter = match pairs.filter(|pair| pair.split('=').next() == Some("filter")).count() {
-        0 => None,
-        1 => Some(Filter::parse(&parameter_bytes(uri, "filter").unwrap_or_default())?.into()),
-        _ => {
-            return Err(ApiError::malformed(
-                "`filter` appears more than once: combine the filters with $and",
-            ));
-        }
-    };
-    Ok(Search {
-        collection,
-        ids: tables::range(uri),
-        parameters,
-        filter,
-    })
+    search::count(&api, &collection, &uri, parameters.into())
+        .await
+        .map(Json)
 }

@@ -1,10 +1,10 @@
 //! `/v1/collections/{collection}/documents`
 
 pub(crate) mod collections;
-mod filter;
+
 pub(super) mod input;
 pub(crate) mod listing;
-mod members;
+
 mod preconditions;
 pub(crate) mod service;
 mod versions;

@@ -12,11 +12,12 @@ use crate::http::error_sets::{READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::service::{Api, Scan};
 use crate::tables::service::{expires_at, plain};
+use crate::tables::views::ViewParameter;
 
 problems!(ExportProblems: READ, &[Code::UnknownTable, Code::MigrationFailed]);
 
 impl Parameters for ExportParameters {
-    const NAMES: &'static [&'static str] = &["prefix", "cursor"];
+    const NAMES: &'static [&'static str] = &["prefix", "cursor", "view"];
 }
 
 /// Export rows
@@ -26,7 +27,7 @@ impl Parameters for ExportParameters {
 /// with that value as `cursor`.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/export", tag = "reads", operation_id = "export_rows",
-    params(ExportParameters),
+    params(ExportParameters, ViewParameter),
     responses((status = 200, description = "The page.", body = ExportedRows), ExportProblems),
 )]
 pub(crate) async fn rows(
@@ -42,11 +43,11 @@ pub(crate) async fn rows(
     let shape_in = |catalog: &Catalog| Some(catalog.active_version(&application)?.manifest.table(table)?.shape.0);
     // The active version, and therefore the shape, can change during the read.
     let (catalog, page) = loop {
-        let before = shape_in(&api.cluster.catalog());
+        let before = shape_in(&api.read_catalog());
         let scan = Scan::new(&application, table, range.clone(), SCAN_ROWS_MAX);
         let page = api.scan(scan, Consistency::Linearizable).await?;
         api.wait_for_applied(page.index).await;
-        let catalog = api.cluster.catalog();
+        let catalog = api.read_catalog();
         if shape_in(&catalog) == before {
             break (catalog, page);
         }

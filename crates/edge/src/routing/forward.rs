@@ -317,12 +317,17 @@ fn classify(response: HttpResponse) -> Forwarded {
             return Forwarded::Unknown("the leader could not determine the outcome either".into());
         }
     }
+    Forwarded::Response(relayed(response))
+}
+
+/// Converts another node's response into this node's.
+pub(crate) fn relayed(response: HttpResponse) -> Response {
     let mut headers = response.headers;
     for name in STRIPPED_RESPONSE_HEADERS {
         headers.remove(name);
     }
     let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY);
-    Forwarded::Response((status, headers, HttpBody::from(response.body)).into_response())
+    (status, headers, HttpBody::from(response.body)).into_response()
 }
 
 #[cfg(test)]

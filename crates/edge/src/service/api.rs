@@ -35,6 +35,8 @@ pub(crate) struct Api {
     state: Arc<ApiState>,
     /// The timings of the HTTP request for which this handle was made, if any.
     timings: Option<Arc<RequestTimings>>,
+    /// The read view that the request has named.
+    pub(crate) view: Option<Arc<machine::ReadView>>,
 }
 
 impl Deref for Api {
@@ -81,6 +83,7 @@ impl Api {
         Api {
             state: Arc::new(state),
             timings: None,
+            view: None,
         }
     }
 
@@ -89,6 +92,7 @@ impl Api {
         Api {
             state: self.state.clone(),
             timings: Some(timings),
+            view: None,
         }
     }
 
@@ -321,8 +325,20 @@ impl Api {
         read: machine::Read,
         consistency: machine::Consistency,
     ) -> Result<ReadResponse, ApiError> {
+        if let Some(view) = &self.view
+            && let Some(views) = self.cluster.views()
+        {
+            return Ok(views.read(view.id, read).await?);
+        }
         self.retry_until_confirmed(|| self.cluster.read(read.clone(), consistency))
             .await
+    }
+
+    /// Returns the catalog that describes the results of [`Api::read`]. It can be old, so it must not decide permissions.
+    pub(crate) fn read_catalog(&self) -> Arc<Catalog> {
+        self.view
+            .as_ref()
+            .map_or_else(|| self.cluster.catalog(), |view| view.catalog.clone())
     }
 
     /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.

@@ -15,7 +15,7 @@ use crate::codes::ApiError;
 use crate::principal::principal_of;
 
 /// This is a header because released nodes reject unknown query parameters on these routes.
-const VERSION_HEADER: &str = "seachange-app-version";
+pub(crate) const VERSION_HEADER: &str = "seachange-app-version";
 /// The number of readers that a node records for each application. The least recent one is replaced.
 const READERS_MAX: usize = 256;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-use client::{Http, HttpRequest, Options};
+use client::{Http, HttpRequest, HttpResponse, Options};
 use machine::NodeId;
 use serde::de::DeserializeOwned;
 
@@ -21,18 +21,29 @@ pub(crate) async fn query_member<T: DeserializeOwned>(
     headers: &HeaderMap,
     timeout: Duration,
 ) -> Option<T> {
+    let response = send_to_member(api, node, HttpRequest::get(path), headers, timeout).await?;
+    (response.status < 300).then(|| response.json().ok())?
+}
+
+/// Like [`query_member`], for any request and status.
+pub(crate) async fn send_to_member(
+    api: &Api,
+    node: NodeId,
+    mut request: HttpRequest,
+    headers: &HeaderMap,
+    timeout: Duration,
+) -> Option<HttpResponse> {
     let catalog = api.cluster.catalog();
     let address = &catalog.cluster.nodes.get(&node)?.http_address;
     let options = Options::new([address]).named("node").deadline(timeout);
     let http = Http::new(api.environment.clone(), options).ok()?;
-    let mut request = HttpRequest::get(path);
-    request.headers = forwarded_credentials(headers);
+    request.headers.extend(forwarded_credentials(headers));
     // Another node may have the member's address now. It rejects this header if it belongs to another cluster.
     let cluster = (CLUSTER_HEADER.to_string(), catalog.cluster.id.name());
     request.headers.push(cluster);
     // The member must describe itself, even after a cutover.
     let request = request.header(client::wire::HERE_HEADER, "1");
-    http.send_once(&request).await.ok()?.json().ok()
+    http.send_to(address, &request).await.ok()
 }
 
 /// Returns the headers with which a member identifies the caller, as it does for a forwarded write.

@@ -1,13 +1,16 @@
 //! `GET /v1/apps/{app}/tables/{table}/indexes/{index}/rows`
 
 use axum::Json;
-use client::wire::{Code, IndexRecord, IndexRowsParameters, Rows};
+use axum::http::Uri;
+use client::wire::{Code, DocumentsParameters, IndexRecord, IndexRowsParameters, Rows};
 use machine::Catalog;
 
+use super::search::{FilterParameter, Search};
 use super::service;
+use super::views::ViewParameter;
 use crate::codes::ApiError;
 use crate::http::error_sets::{READ, problems};
-use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::service::Api;
 use crate::service::layouts::ClientVersion;
 
@@ -27,6 +30,8 @@ impl Parameters for IndexRowsParameters {
         "reverse",
         "cursor",
         "consistency",
+        "filter",
+        "view",
     ];
 }
 
@@ -40,6 +45,8 @@ impl Parameters for IndexRowsParameters {
     params(
         ("index" = String, Path, description = "The index's name.", example = "owner"),
         IndexRowsParameters, ClientVersion,
+        FilterParameter,
+        ViewParameter,
     ),
     responses((status = 200, description = "One page of rows.", body = Rows), RowsProblems),
 )]
@@ -47,8 +54,38 @@ pub(crate) async fn rows(
     api: Api,
     client: ClientVersion,
     UrlPath((application, table, index)): UrlPath<(String, String, String)>,
+    uri: Uri,
     UrlQuery(parameters): UrlQuery<IndexRowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
+    if parameter_bytes(&uri, "filter").is_some() {
+        let IndexRowsParameters {
+            equals,
+            prefix,
+            start,
+            end,
+            limit,
+            reverse,
+            cursor,
+            consistency,
+        } = parameters;
+        let parameters = DocumentsParameters {
+            by: Some(index),
+            equals,
+            prefix,
+            start,
+            end,
+            limit,
+            reverse,
+            cursor,
+            consistency,
+        };
+        return Ok(Json(
+            Search::new(client, &application, &table, &uri, parameters)?
+                .list(&api)
+                .await?
+                .0,
+        ));
+    }
     let page = service::scan_index(&api, &client, &application, &table, &index, &parameters);
     page.await.map(Json)
 }

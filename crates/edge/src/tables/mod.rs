@@ -2,27 +2,34 @@
 
 pub(crate) mod conversion;
 pub(crate) mod feed_cursor;
+pub(crate) mod filter;
 pub(crate) mod indexes;
+pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod overlapping_moves;
 pub(crate) mod remainders;
+pub(crate) mod search;
 pub(crate) mod service;
 pub(crate) mod spec;
 pub(crate) mod steps;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
 pub(crate) mod unmatched_fields;
+pub(crate) mod views;
 
 use axum::Json;
 use axum::http::Uri;
 use bytes::Bytes;
 use client::wire::{
-    Code, ConsistencyParameter, RangeDigest, RangeParameters, RowAnswer, Rows, RowsParameters, TableList,
+    Code, ConsistencyParameter, DocumentCount, DocumentsParameters, RangeDigest, RangeParameters, RowAnswer, Rows,
+    RowsParameters, TableList,
 };
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{Consistency, RowHash, Shape, TableId};
 
+use self::search::{CountParameters, FilterParameter, Search};
 use self::service::plain;
+use self::views::ViewParameter;
 use crate::codes::ApiError;
 use crate::http::cursor::{Range, after_prefix};
 use crate::http::error_sets::{ANY, READ, problems};
@@ -33,10 +40,21 @@ use crate::service::{Api, Scan};
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 problems!(RowProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
+problems!(CountProblems: READ, &[Code::UnknownTable, Code::UnknownIndex, Code::MigrationFailed]);
 problems!(RowsProblems: READ, &[Code::UnknownTable, Code::MigrationFailed]);
 
 impl Parameters for RowsParameters {
-    const NAMES: &'static [&'static str] = &["prefix", "start", "end", "limit", "reverse", "cursor", "consistency"];
+    const NAMES: &'static [&'static str] = &[
+        "prefix",
+        "start",
+        "end",
+        "limit",
+        "reverse",
+        "cursor",
+        "consistency",
+        "filter",
+        "view",
+    ];
 }
 
 impl Parameters for RangeParameters {
@@ -52,10 +70,14 @@ impl Parameters for ConsistencyParameter {
 /// Returns the tables of the active version.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
+    params(ViewParameter),
     responses((status = 200, description = "The tables that the manifest declares.", body = TableList), ListProblems),
 )]
 pub(super) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Result<Json<TableList>, ApiError> {
-    let (index, catalog) = api.fresh_catalog().await?;
+    let (index, catalog) = match &api.view {
+        Some(view) => (view.index, view.catalog.clone()),
+        None => api.fresh_catalog().await?,
+    };
     match catalog.active_version(&application) {
         Some(version) => {
             let contract = catalog.contract(&application, version.manifest.version);
@@ -115,7 +137,7 @@ pub(crate) fn row_path(uri: &Uri) -> (String, String, Bytes) {
 /// writes.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows", tag = "reads", operation_id = "scan_rows",
-    params(RowsParameters, ClientVersion),
+    params(RowsParameters, FilterParameter, ViewParameter, ClientVersion),
     responses((status = 200, description = "The page.", body = Rows), RowsProblems),
 )]
 pub(super) async fn rows(
@@ -125,8 +147,52 @@ pub(super) async fn rows(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<RowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
+    if parameter_bytes(&uri, "filter").is_some() {
+        let RowsParameters {
+            limit,
+            reverse,
+            cursor,
+            consistency,
+            ..
+        } = parameters;
+        let parameters = DocumentsParameters {
+            limit,
+            reverse,
+            cursor,
+            consistency,
+            ..DocumentsParameters::default()
+        };
+        return Ok(Json(
+            Search::new(client, &application, &table, &uri, parameters)?
+                .list(&api)
+                .await?
+                .0,
+        ));
+    }
     let page = service::scan(&api, &client, &application, &table, range(&uri), &parameters);
     page.await.map(Json)
+}
+
+/// Count rows
+///
+/// One request covers at most 10,000 rows or 4 MiB. While `more` is true, repeat the request with `cursor` set to `next`, and add
+/// up the counts.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/count", tag = "reads", operation_id = "count_rows",
+    params(CountParameters, FilterParameter, ViewParameter, ClientVersion),
+    responses((status = 200, description = "The count for one page.", body = DocumentCount), CountProblems),
+)]
+pub(super) async fn count(
+    api: Api,
+    client: ClientVersion,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    uri: Uri,
+    UrlQuery(parameters): UrlQuery<CountParameters>,
+) -> Result<Json<DocumentCount>, ApiError> {
+    Search::new(client, &application, &table, &uri, parameters.into())?
+        .count(&api)
+        .await
+        .map(Json)
 }
 
 /// Get the digest of a range of rows

@@ -49,6 +49,18 @@ impl Machine {
         Ok(machine)
     }
 
+    /// Like [`Machine::load`], but loads only the state that gets and scans need.
+    ///
+    /// # Errors
+    /// See [`Machine::load`].
+    pub fn load_for_reads(rows: &dyn StateRead) -> Result<Machine, StateError> {
+        Ok(Machine {
+            position: system_row(rows, POSITION_KEY)?.unwrap_or_default(),
+            catalog: Arc::new(system_row(rows, CATALOG_KEY)?.unwrap_or_default()),
+            ..Machine::default()
+        })
+    }
+
     /// Writes the machine's own rows, so that they become durable with the tables at the next checkpoint.
     pub fn save(&mut self, txn: &mut dyn StateTxn) {
         if std::mem::take(&mut self.catalog_dirty) {

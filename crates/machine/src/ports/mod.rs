@@ -14,6 +14,7 @@ mod state;
 pub(crate) mod stop;
 mod streams;
 mod topics;
+mod views;
 
 pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misuse, Pair, Trap};
 pub use backup::{BackupJob, BackupJobs, BackupStatus};
@@ -32,3 +33,4 @@ pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
 pub use state::{Event, EventView, RowSummary, StateError, StateRead, StateTxn};
 pub use streams::{BatchPage, ChangePage, ChangesFrom, ChangesRequest, EventPage, StreamStatus, Streams, TableChange};
 pub use topics::{Fetched, Prefetch, Topics};
+pub use views::{ReadView, ReadViews};

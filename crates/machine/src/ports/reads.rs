@@ -279,6 +279,11 @@ pub trait Reads: Send + Sync {
         Box::pin(std::future::ready(Ok(Page::default())))
     }
 
+    /// Returns the read views. The default is for implementations that hold no state.
+    fn views(&self) -> Option<&dyn super::ReadViews> {
+        None
+    }
+
     /// Returns the index that a read starting now must reflect to be linearizable. A quorum confirms the index.
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>>;
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied

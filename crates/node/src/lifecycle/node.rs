@@ -372,6 +372,7 @@ impl Node {
     }
 
     async fn close_stores(&self) {
+        self.handle.views.close_all();
         if let Some(backup) = self
             .handle
             .backup

@@ -102,6 +102,7 @@ pub struct Handle {
     pub backup: Option<Arc<BackupProgress>>,
     /// Tiered storage.
     pub(crate) tier: crate::tiering::Tier,
+    pub(crate) views: crate::pipeline::reads::views::Views,
     /// Calls to other systems.
     pub(crate) calls: Arc<crate::calls::Calls>,
 }
@@ -503,6 +504,10 @@ impl Forwarding for Handle {
 }
 
 impl Reads for Handle {
+    fn views(&self) -> Option<&dyn machine::ReadViews> {
+        Some(&self.views)
+    }
+
     fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
         Box::pin(self.read_locally(read, consistency))
     }

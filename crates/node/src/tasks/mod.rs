@@ -230,6 +230,10 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
     spawn(node, "scrub", move |node| {
         scrub::run(watch(node), node.maintenance.clone(), options.scan_interval)
     });
+    spawn(node, "read views", move |node| {
+        let node = node.clone();
+        async move { node.views.run(watch(&node)).await }
+    });
     spawn_worker(node, "disk monitor", move |node| {
         disk_monitor::run(
             watch(node),

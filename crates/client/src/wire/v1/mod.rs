@@ -13,6 +13,7 @@ mod security;
 mod storage;
 mod streams;
 mod tables;
+mod views;
 
 pub use apps::*;
 pub use calls::*;
@@ -30,5 +31,6 @@ pub use security::*;
 pub use storage::*;
 pub use streams::*;
 pub use tables::*;
+pub use views::*;
 
 pub use super::compat::*;

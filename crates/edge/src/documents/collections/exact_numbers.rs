@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::documents::members;
+use crate::tables::members;
 
 /// The keyword that maps the JSON pointer of each rounded number to its text.
 const KEYWORD: &str = "x-exact-numbers";

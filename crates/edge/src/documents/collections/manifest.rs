@@ -9,7 +9,7 @@ use crate::codes::ApiError;
 use crate::service::Api;
 
 /// The JSON pointer to the user's document within a row.
-pub(super) const DOCUMENT_POINTER: &str = "/document";
+pub(crate) const DOCUMENT_POINTER: &str = "/document";
 
 /// The shape of every collection's table.
 pub(super) const SHAPE: u16 = 1;

@@ -1,15 +1,15 @@
-//! Warnings about fields of an index or a filter that no document has, which are usually misspelled.
+//! Warnings about fields of an index that no document has, which are usually misspelled.
 
-use bytes::Bytes;
 use client::wire::{CollectionRules, IndexSpec};
 use machine::limits::SCAN_ROWS_MAX;
-use machine::{Consistency, Feature, FieldValue};
+use machine::{Consistency, Feature};
 
 use super::APPLICATION;
 use super::manifest::DOCUMENT_POINTER;
 use super::service::may_read;
 use crate::http::cursor::Range;
 use crate::service::{Api, RequestContext, Scan};
+use crate::tables::filter::warn_if_unmatched;
 
 /// Returns the warnings about the indexes that `rules` has added to the collection `name`.
 pub(super) async fn check(
@@ -36,7 +36,7 @@ pub(super) async fn check(
             warnings.extend(
                 fields
                     .iter()
-                    .filter_map(|field| warn(&format!("index {name}"), field, &rows)),
+                    .filter_map(|field| warn_if_unmatched(&format!("index {name}"), DOCUMENT_POINTER, field, &rows)),
             );
             if !has_elements && fields.iter().any(|field| field.split('/').any(|token| token == "*")) {
                 warnings.push(format!(
@@ -47,27 +47,4 @@ pub(super) async fn check(
         warnings
     };
     api.workers.run_if_large(bytes, search).await
-}
-
-/// Returns a warning if none of the rows has `field`. Without rows, only a name with a dot is suspicious.
-pub(crate) fn warn(subject: &str, field: &str, rows: &[(Bytes, Bytes)]) -> Option<String> {
-    let name = field.strip_prefix('/').unwrap_or(field);
-    let pointer = format!("{DOCUMENT_POINTER}/{name}");
-    if rows
-        .iter()
-        .any(|(_, row)| !FieldValue::new(row).select(&pointer).is_empty())
-    {
-        return None;
-    }
-    let nested = name
-        .contains('.')
-        .then(|| format!("a nested field is written with slashes: {:?}", name.replace('.', "/")));
-    let finding = match rows.len() {
-        0 => format!("whose dot is part of the name: {}", nested?),
-        count => format!(
-            "which matches no document ({count} searched): {}",
-            nested.as_deref().unwrap_or("check its spelling")
-        ),
-    };
-    Some(format!("{subject} names the field {name:?}, {finding}"))
 }

@@ -117,7 +117,7 @@ fn reject_dropped(api: &Api, collection: &str) -> Result<(), ApiError> {
 
 /// Returns the expiry time of a document that this node has just read.
 pub(super) async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, ApiError> {
-    let catalog = api.cluster.catalog();
+    let catalog = api.read_catalog();
     let application = catalog.applications.get(APPLICATION);
     let table = application.and_then(|application| application.tables.get(collection));
     if table.is_some_and(|table| !catalog.expiring.contains(table)) {

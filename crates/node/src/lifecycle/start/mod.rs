@@ -32,6 +32,7 @@ use crate::peer::Peers;
 use crate::pipeline::applier::Applier;
 use crate::pipeline::driver::{Admission, Driver};
 use crate::pipeline::forwarded_batches::Batches;
+use crate::pipeline::reads::views::Views;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, GroupParts, GroupWatch, LeaderCalls, PeerService, Queue};
 use crate::service::handle::Handle;
@@ -355,6 +356,7 @@ fn start_handle(
         admission: Admission::new(config.buffers.requests_bytes),
         applied_state: applied_state.clone(),
         group_changed: watch_group(environment, &applying.group, applied_state, &metrics),
+        views: Views::new(readers.clone(), applying.maintenance.clone(), disk_space.clone()),
         readers,
         clocks: applying.clocks.clone(),
         freshness,

@@ -25,7 +25,7 @@ impl Readers {
         predicted.await.unwrap_or(false)
     }
 
-    async fn on_reader<T: Send + 'static>(
+    pub(super) async fn on_reader<T: Send + 'static>(
         &self,
         run: impl Fn(&mut Reader) -> Result<T, ReadError> + Clone + Send + Sync + 'static,
     ) -> Result<T, ReadError> {

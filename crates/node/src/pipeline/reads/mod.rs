@@ -6,6 +6,7 @@ mod journal;
 mod topics;
 mod transactions;
 pub(crate) mod trials;
+pub(crate) mod views;
 
 use std::cell::Cell;
 use std::ops::Range;

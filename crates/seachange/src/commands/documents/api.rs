@@ -18,7 +18,7 @@ use crate::commands::data::send::read_bytes;
 const CHANGE_TIME: Duration = Duration::from_secs(30);
 
 /// A client for one collection.
-pub(super) struct Collection {
+pub(crate) struct Collection {
     pub admin: Admin,
     path: String,
     /// The session of the writes, and its last sequence number.
@@ -145,11 +145,11 @@ pub(super) fn body(text: Option<&str>, file: Option<&Path>, bytes_max: usize) ->
 }
 
 /// Returns a count with the singular or the plural of a noun.
-pub(super) fn counted(count: u64, noun: &str) -> String {
+pub(crate) fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", output::grouped(count), if count == 1 { "" } else { "s" })
 }
 
-pub(super) fn print_warnings(warnings: &[String]) {
+pub(crate) fn print_warnings(warnings: &[String]) {
     for warning in warnings {
         output::progress(format!("warning: {}", output::one_line(warning)));
     }

@@ -33,7 +33,7 @@ Example:
   seachange collection export books --output books.csv
 
 `seachange collection import` restores the ids, documents and explicit expiry times. Rules, earlier versions and files
-are not exported. A large collection is read in pages, and each page may reflect a different log index.")]
+are not exported. All documents reflect one log index.")]
 pub struct Arguments {
     #[command(flatten)]
     pub search: Search,
@@ -59,7 +59,10 @@ struct Spool {
 
 impl Arguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
-        let spool = self.read(self.search.pages("/documents", environment)?).await?;
+        let spool = self
+            .search
+            .consistently("/documents", environment, |pages| self.read(pages))
+            .await?;
         let (documents, skipped_files) = (spool.documents, spool.skipped_files);
         let mut text = format!("exported {}", counted(documents, "document"));
         if skipped_files > 0 {

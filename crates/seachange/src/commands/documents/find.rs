@@ -9,6 +9,7 @@ use super::record::single_line;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 use crate::commands::tables::get::Freshness;
+use crate::commands::tables::view::consistently;
 
 /// Number of documents requested per page. A node returns fewer if they are large.
 pub(super) const PAGE_DOCUMENTS: u64 = 1000;
@@ -69,9 +70,7 @@ pub struct FindArguments {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Example:
-  seachange collection count books '{\"year\":{\"$lt\":2000}}'
-
-A large collection is counted in pages, and each page may reflect a different log index.")]
+  seachange collection count books '{\"year\":{\"$lt\":2000}}'")]
 pub struct CountArguments {
     #[command(flatten)]
     pub search: Search,
@@ -89,7 +88,29 @@ pub(super) struct Pages {
 }
 
 impl Search {
-    pub(super) fn pages(&self, route: &'static str, environment: &Environment) -> anyhow::Result<Pages> {
+    /// Runs `read` on pages that reflect one log index.
+    pub(super) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
+        &self,
+        route: &'static str,
+        environment: &Environment,
+        read: impl FnOnce(Pages) -> F,
+    ) -> anyhow::Result<T> {
+        let mut pages = self.pages(route, environment)?;
+        let admin = pages.collection.admin.clone();
+        consistently(
+            &admin,
+            machine::DOCUMENTS,
+            self.freshness.consistency(),
+            environment,
+            |_, view| {
+                pages.parameters.push(("view", view.map(|it| it.view)));
+                read(pages)
+            },
+        )
+        .await
+    }
+
+    fn pages(&self, route: &'static str, environment: &Environment) -> anyhow::Result<Pages> {
         Ok(Pages {
             collection: Collection::new(&self.collection, &self.cluster, environment)?,
             route,
@@ -109,6 +130,14 @@ impl Search {
 }
 
 impl Pages {
+    async fn count(mut self) -> anyhow::Result<u64> {
+        let mut count = 0;
+        while let Some(page) = self.next(None).await? {
+            count += page.count;
+        }
+        Ok(count)
+    }
+
     pub async fn next(&mut self, limit: Option<u64>) -> Result<Option<Page>, client::Error> {
         let Some(cursor) = self.cursor.take() else {
             api::print_warnings(&std::mem::take(&mut self.warnings));
@@ -133,7 +162,17 @@ impl Pages {
 
 impl FindArguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
-        let mut pages = self.search.pages("/documents", environment)?;
+        // A view costs the node a checkpoint, which a single page does not need.
+        if !self.print(self.search.pages("/documents", environment)?, true).await? {
+            self.search
+                .consistently("/documents", environment, |pages| self.print(pages, false))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Prints the documents and returns true. With `is_single_page`, prints nothing and returns false if more pages are needed.
+    async fn print(&self, mut pages: Pages, is_single_page: bool) -> anyhow::Result<bool> {
         pages
             .parameters
             .push(("reverse", self.reverse.then(|| true.to_string())));
@@ -142,6 +181,9 @@ impl FindArguments {
             && let Some(page) = pages.next(Some(left.min(PAGE_DOCUMENTS))).await?
         {
             left = left.saturating_sub(page.documents.len() as u64);
+            if is_single_page && left > 0 && pages.cursor.is_some() {
+                return Ok(false);
+            }
             for listed in page.documents {
                 if self.search.cluster.json {
                     output::unescaped_line(&single_line(&serde_json::to_string(&listed)?))?;
@@ -160,17 +202,19 @@ impl FindArguments {
                 self.limit
             ));
         }
-        Ok(())
+        Ok(true)
     }
 }
 
 impl CountArguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let mut pages = self.search.pages("/count", environment)?;
-        let mut count = 0;
-        while let Some(page) = pages.next(None).await? {
-            count += page.count;
-        }
+        let first = pages.next(None).await?.map_or(0, |page| page.count);
+        let count = if pages.cursor.is_some() {
+            self.search.consistently("/count", environment, Pages::count).await?
+        } else {
+            first + pages.count().await?
+        };
         self.search.cluster.print(&json!({"count": count}), count.to_string())
     }
 }

@@ -1,6 +1,6 @@
 //! `seachange collection`: manages collections, and reads, writes, imports and exports their documents.
 
-mod api;
+pub(crate) mod api;
 mod columns;
 mod convert;
 mod export;

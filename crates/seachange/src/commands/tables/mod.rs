@@ -2,4 +2,5 @@
 
 pub mod get;
 pub mod scan;
+pub(crate) mod view;
 pub mod watch;

@@ -1,13 +1,15 @@
 //! `seachange scan`: lists documents in key order.
 
 use client::Admin;
-use client::wire::{IndexRowsParameters, Row, Rows, RowsParameters};
+use client::wire::{DocumentsParameters, IndexRowsParameters, Row, Rows, RowsParameters};
 use environment::Environment;
 
 use super::get::Freshness;
+use super::view::consistently;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::commands::documents::api::print_warnings;
 
 /// Number of rows requested per page. A node returns fewer if the rows are large.
 const PAGE_ROWS: usize = 1000;
@@ -17,8 +19,9 @@ const PAGE_ROWS: usize = 1000;
 #[command(after_help = "\
 Example:
   seachange scan ledger accounts --prefix a --limit 10
+  seachange scan ledger accounts --filter '{\"balance\":{\"$gte\":1000}}' --count
 
-A large scan is read in pages, and each page may reflect a different log index.")]
+All rows reflect one log index.")]
 pub struct Arguments {
     /// Application name
     pub app: String,
@@ -48,6 +51,12 @@ pub struct Arguments {
     /// Return all rows, without a limit
     #[arg(long, conflicts_with = "limit")]
     pub all: bool,
+    /// Conditions on the rows' fields, as JSON; see `seachange collection find --help`
+    #[arg(long, value_name = "JSON")]
+    pub filter: Option<String>,
+    /// Print only the number of rows
+    #[arg(long, conflicts_with_all = ["limit", "reverse"])]
+    pub count: bool,
     /// Scan in descending order
     #[arg(long)]
     pub reverse: bool,
@@ -63,76 +72,137 @@ impl Arguments {
     /// # Errors
     /// The table does not exist, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.admin(&environment)?;
-        if let Some(index) = &self.index {
-            return self.run_by_index(&admin, index).await;
+        let admin = self
+            .filter
+            .iter()
+            .fold(self.cluster.admin(&environment)?, Admin::with_filter);
+        // A view costs the node a checkpoint, which a single page does not need.
+        if !self.read(admin.clone(), true).await? {
+            consistently(
+                &admin,
+                &self.app,
+                self.freshness.consistency(),
+                &environment,
+                |admin, _| self.read(admin, false),
+            )
+            .await?;
         }
-        let mut left = if self.all { u64::MAX } else { self.limit };
+        Ok(())
+    }
+
+    /// Prints the result and returns true. With `is_single_page`, prints nothing and returns false if more pages are needed.
+    async fn read(&self, admin: Admin, is_single_page: bool) -> anyhow::Result<bool> {
+        if self.count {
+            return self.count(&admin, is_single_page).await;
+        }
+        let (wanted, mut printed) = (if self.all { u64::MAX } else { self.limit }, 0);
         let mut parameters = RowsParameters {
             prefix: self.prefix.clone(),
             start: self.start.clone(),
             end: self.end.clone(),
-            limit: None,
             reverse: self.reverse,
             consistency: self.freshness.consistency(),
             ..RowsParameters::default()
         };
         loop {
-            let page = self.page(&admin, &mut parameters, left).await?;
-            for row in page.rows.iter().filter(|row| self.matches_prefix(row)) {
-                output::row(self.cluster.json, row)?;
+            parameters.limit = Some(usize::try_from(wanted - printed).unwrap_or(usize::MAX).min(PAGE_ROWS));
+            let mut page = self.page(&admin, &parameters).await?;
+            page.more &= page.rows.iter().all(|row| self.matches_prefix(row));
+            page.rows.retain(|row| self.matches_prefix(row));
+            printed += page.rows.len() as u64;
+            if is_single_page && page.more && printed < wanted {
+                return Ok(false);
             }
-            left = left.saturating_sub(page.rows.len() as u64);
-            let last = page.rows.last().filter(|last| page.more && self.matches_prefix(last));
-            let Some(last) = last else { return Ok(()) };
-            if left == 0 {
-                self.print_truncation_notice();
-                return Ok(());
+            page.rows
+                .iter()
+                .try_for_each(|row| output::row(self.cluster.json, row))?;
+            match (page.next, page.rows.last()) {
+                _ if !page.more => break,
+                _ if printed >= wanted => {
+                    self.print_truncation_notice();
+                    break;
+                }
+                (Some(cursor), _) => parameters.cursor = Some(cursor),
+                // Release 0.1.0 has no cursors.
+                (None, Some(last)) => self.continue_after(last, &mut parameters)?,
+                (None, None) => break,
             }
-            self.continue_after(last, &mut parameters)?;
         }
+        if printed == 0 && self.filter.is_some() {
+            print_warnings(&admin.count_rows(&self.app, &self.table, &self.bounds()).await?.warnings);
+        }
+        Ok(true)
     }
 
-    async fn run_by_index(&self, admin: &Admin, index: &str) -> anyhow::Result<()> {
-        let mut left = if self.all { u64::MAX } else { self.limit };
-        let mut parameters = IndexRowsParameters {
+    fn bounds(&self) -> DocumentsParameters {
+        DocumentsParameters {
+            by: self.index.clone(),
             equals: self.equals.clone(),
             prefix: self.prefix.clone(),
             start: self.start.clone(),
             end: self.end.clone(),
-            reverse: self.reverse,
             consistency: self.freshness.consistency(),
-            ..IndexRowsParameters::default()
-        };
-        loop {
-            parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
-            let page = admin.scan_index(&self.app, (&self.table, index), &parameters).await?;
-            page.rows
-                .iter()
-                .try_for_each(|row| output::row(self.cluster.json, row))?;
-            left = left.saturating_sub(page.rows.len() as u64);
-            if page.next.is_none() {
-                return Ok(());
-            }
-            if left == 0 {
-                self.print_truncation_notice();
-                return Ok(());
-            }
-            parameters.cursor = page.next;
+            ..DocumentsParameters::default()
         }
     }
 
-    async fn page(&self, admin: &Admin, parameters: &mut RowsParameters, left: u64) -> anyhow::Result<Rows> {
-        parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
-        let rows = admin.scan_rows(&self.app, &self.table, parameters).await;
-        Ok(rows?)
+    async fn count(&self, admin: &Admin, is_single_page: bool) -> anyhow::Result<bool> {
+        let mut total = admin.count_rows(&self.app, &self.table, &self.bounds()).await?;
+        while total.next.is_some() {
+            if is_single_page {
+                return Ok(false);
+            }
+            let page = admin
+                .count_rows(
+                    &self.app,
+                    &self.table,
+                    &DocumentsParameters {
+                        cursor: total.next,
+                        ..self.bounds()
+                    },
+                )
+                .await?;
+            (total.count, total.next) = (total.count + page.count, page.next);
+        }
+        if total.count == 0 {
+            print_warnings(&total.warnings);
+        }
+        self.cluster
+            .print(&serde_json::json!({"count": total.count}), total.count.to_string())
+            .and(Ok(true))
     }
 
-    /// Returns whether the row matches `--prefix`. Later pages are requested by key range rather than by prefix, and
+    async fn page(&self, admin: &Admin, parameters: &RowsParameters) -> Result<Rows, client::Error> {
+        let Some(index) = &self.index else {
+            return admin.scan_rows(&self.app, &self.table, parameters).await;
+        };
+        let RowsParameters {
+            prefix,
+            start,
+            end,
+            limit,
+            reverse,
+            cursor,
+            consistency,
+        } = parameters.clone();
+        let parameters = IndexRowsParameters {
+            equals: self.equals.clone(),
+            prefix,
+            start,
+            end,
+            limit,
+            reverse,
+            cursor,
+            consistency,
+        };
+        admin.scan_index(&self.app, (&self.table, index), &parameters).await
+    }
+
+    /// Returns whether the row matches `--prefix`. Without cursors, later pages are requested by key range rather than by prefix, and
     /// the range can include non-UTF-8 keys without the prefix.
     fn matches_prefix(&self, row: &Row) -> bool {
         let prefix = self.prefix.as_deref().unwrap_or_default();
-        row.key.starts_with(prefix.as_bytes())
+        self.index.is_some() || row.key.starts_with(prefix.as_bytes())
     }
 
     fn continue_after(&self, last: &Row, parameters: &mut RowsParameters) -> anyhow::Result<()> {
@@ -160,7 +230,8 @@ impl Arguments {
                 None => "use --limit and --start to select a range",
             };
             output::progress(format!(
-                "There are more rows than the {} shown. Use --all to list them all, or {further}.",
+                "There {} more rows than the {} shown. Use --all to list them all, or {further}.",
+                if self.filter.is_some() { "may be" } else { "are" },
                 self.limit
             ));
         }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use client::Admin;
-use client::wire::{Code, Collection, CollectionList, ImportRow, ServedBy};
+use client::wire::{Code, Collection, CollectionList, Consistency, ImportRow, ServedBy};
 use environment::Environment;
 use machine::DOCUMENTS;
 
@@ -22,6 +22,7 @@ use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::{durable_file, output};
+use crate::commands::tables::view::consistently;
 
 /// Flags of `migrate export`.
 #[derive(Debug, clap::Args)]
@@ -32,6 +33,7 @@ Examples:
   seachange migrate export --app ledger --table accounts
   seachange migrate export --app ledger --out ledger.ndjson --strict --exclude ledger.transfers
 
+All rows reflect one log index.
 Each line contains a row with its table, shape and expiry time. A collection is exported with its rules, files and earlier versions.
 Streams, consumers, timers and calls are not exported. The command first lists those that the application has on standard error.
 Import the file with `seachange migrate start --from ledger.ndjson --app ledger`.")]
@@ -62,7 +64,14 @@ impl ExportArguments {
     /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let selection = Selection::fetch(&admin, &self).await?;
+        consistently(&admin, &self.app, Consistency::default(), &environment, |admin, _| {
+            self.run_with(admin)
+        })
+        .await
+    }
+
+    async fn run_with(&self, admin: Admin) -> anyhow::Result<()> {
+        let selection = Selection::fetch(&admin, self).await?;
         warn_if_stale(&admin).await;
         let mut omitted = selection.omissions(&self.app).await;
         omitted.extend(omissions::outside_tables(&admin, &self.app).await);

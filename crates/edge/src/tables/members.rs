@@ -7,7 +7,7 @@ use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// Returns the members of an object in their order, including duplicates. Returns `None` for any other value.
-pub(super) fn of(value: &RawValue) -> Option<Vec<(String, &RawValue)>> {
+pub(crate) fn of(value: &RawValue) -> Option<Vec<(String, &RawValue)>> {
     let mut reader = serde_json::Deserializer::from_str(value.get());
     reader.deserialize_map(Members).ok()
 }

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use machine::FieldValue;
 use serde_json::value::RawValue;
 
@@ -191,6 +192,29 @@ impl Parser {
         self.fields.insert(pointer);
         Ok(Condition::All(conditions))
     }
+}
+
+/// Returns a warning if none of the rows has `field` below the pointer `root`. Without rows, only a name with a dot is suspicious.
+pub(crate) fn warn_if_unmatched(subject: &str, root: &str, field: &str, rows: &[(Bytes, Bytes)]) -> Option<String> {
+    let name = field.strip_prefix('/').unwrap_or(field);
+    let pointer = format!("{root}/{name}");
+    if rows
+        .iter()
+        .any(|(_, row)| !FieldValue::new(row).select(&pointer).is_empty())
+    {
+        return None;
+    }
+    let nested = name
+        .contains('.')
+        .then(|| format!("a nested field is written with slashes: {:?}", name.replace('.', "/")));
+    let finding = match rows.len() {
+        0 => format!("whose dot is part of the name: {}", nested?),
+        count => format!(
+            "which matches no document ({count} searched): {}",
+            nested.as_deref().unwrap_or("check its spelling")
+        ),
+    };
+    Some(format!("{subject} names the field {name:?}, {finding}"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,59 @@
+//! Reads many pages as of one log index.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{Code, Consistency, ReadView};
+use environment::{Environment, timeout};
+
+use crate::cli::connection::{explain, reason};
+use crate::cli::exit::Exit;
+use crate::cli::output;
+
+/// The node closes an idle view by itself, so the command does not wait long for that.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Runs `read` with a view of an application, and with a client that uses it. If the node cannot open a view, this warns and runs
+/// `read` without one.
+pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
+    admin: &Admin,
+    application: &str,
+    consistency: Consistency,
+    environment: &Environment,
+    read: impl FnOnce(Admin, Option<ReadView>) -> F,
+) -> anyhow::Result<T> {
+    let view = match admin.open_view(application, consistency).await {
+        Ok(view) => view,
+        Err(error) => {
+            let cause = if error.code() == Code::NotFound {
+                "the node runs an earlier release".to_owned()
+            } else {
+                reason(&error)
+            };
+            let error = explain(error);
+            if error.exit == Exit::Unreachable {
+                return Err(error.into());
+            }
+            let result = read(admin.clone(), None).await?;
+            output::progress(format!(
+                "warning: the rows may reflect different log indexes: {}",
+                output::one_line(&cause)
+            ));
+            return Ok(result);
+        }
+    };
+    let result = read(admin.clone().in_view(&view), Some(view.clone())).await;
+    timeout(environment, CLOSE_TIME_MAX, pin!(admin.close_view(application, &view)))
+        .await
+        .ok();
+    result.map_err(|error| match error.downcast::<client::Error>() {
+        Ok(error) if matches!(error.code(), Code::Unavailable | Code::OutcomeUnknown | Code::Timeout) => {
+            let mut error = explain(error);
+            error.what = format!("the result is incomplete: {}", error.what);
+            error.into()
+        }
+        Ok(error) => error.into(),
+        Err(error) => error,
+    })
+}
