@@ -13,6 +13,7 @@ pub mod log;
 pub mod long_request;
 pub mod member_names;
 pub mod output;
+pub(crate) mod output_file;
 pub mod quantity;
 pub(crate) mod scratch;
 pub mod secret_file;

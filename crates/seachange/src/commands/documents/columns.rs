@@ -1,4 +1,5 @@
-//! Chooses the columns of a CSV export, so that an import restores every value with its type.
+//! Chooses the columns of a CSV export, so that an import restores every value with its type, or in the plain form so that other
+//! tools read ordinary titles and values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,9 @@ pub(super) struct Columns {
     all: Vec<Column>,
     positions: BTreeMap<String, usize>,
     rows: u64,
+    is_plain: bool,
+    /// The fields in which the plain form has to protect text.
+    protected: BTreeSet<String>,
 }
 
 struct Column {
@@ -33,12 +37,14 @@ struct Column {
 }
 
 impl Columns {
-    pub fn new(schema: Option<&Value>) -> Columns {
+    pub fn new(schema: Option<&Value>, is_plain: bool) -> Columns {
         Columns {
             readers: [Types::of_collection(None), Types::of_collection(schema)],
             all: Vec::new(),
             positions: BTreeMap::new(),
             rows: 0,
+            is_plain,
+            protected: BTreeSet::new(),
         }
     }
 
@@ -46,7 +52,8 @@ impl Columns {
     pub fn can_hold(&self, fields: &Members<'_>) -> bool {
         let mut seen = BTreeSet::new();
         let is_usable = |name: &str| {
-            is_plain(name) && !name.contains([';', '\n']) && ColumnType::split(name).1 == ColumnType::Inferred
+            self.is_plain && !name.is_empty()
+                || is_plain(name) && !name.contains([';', '\n']) && ColumnType::split(name).1 == ColumnType::Inferred
         };
         let new = fields.iter().filter(|(name, _)| !self.positions.contains_key(name));
         self.all.len() + new.count() <= COLUMNS_MAX
@@ -58,6 +65,12 @@ impl Columns {
         self.rows += 1;
         for (name, value) in record {
             let position = self.position(name);
+            if self.is_plain {
+                if string(value).iter().chain([name]).any(|text| protect(text) != *text) {
+                    self.protected.insert(name.clone());
+                }
+                continue;
+            }
             let column = &mut self.all[position];
             // A row whose cells equal the titles would be skipped as a repeated header.
             let text = string(value).filter(|text| is_plain(text) && (name != ID || text != ID));
@@ -89,7 +102,7 @@ impl Columns {
     pub fn finish(mut self) -> Layout {
         self.position(ID);
         // A file with a single column would not be recognized as CSV.
-        if self.all.len() == 1 {
+        if self.all.len() == 1 && !self.is_plain {
             self.position(DOCUMENT);
         }
         let with_type = |column: &Column| {
@@ -108,6 +121,8 @@ impl Columns {
         Layout {
             columns: self.all.iter().map(with_type).collect(),
             positions: self.positions,
+            is_plain: self.is_plain,
+            protected: self.protected,
         }
     }
 }
@@ -115,12 +130,32 @@ impl Columns {
 /// The final columns.
 pub(super) struct Layout {
     columns: Vec<(String, ColumnType)>,
+    is_plain: bool,
+    protected: BTreeSet<String>,
     positions: BTreeMap<String, usize>,
 }
 
 impl Layout {
     pub fn header(&self) -> Vec<String> {
-        self.columns.iter().map(|(name, kind)| kind.title(name)).collect()
+        self.columns
+            .iter()
+            .map(|(name, kind)| if self.is_plain { protect(name) } else { kind.title(name) })
+            .collect()
+    }
+
+    /// Describes the differences that a reader of the file would not expect.
+    pub fn notes(&self) -> Vec<String> {
+        let renamed = self
+            .columns
+            .iter()
+            .zip(self.header())
+            .find(|((name, _), title)| !self.is_plain && name != title);
+        let notes = [
+renamed.map(|(_, title)| format!("titles such as {title:?} preserve types for an import. For other tools, add --plain")),
+(!self.protected.is_empty()).then(|| format!("text that a spreadsheet would run as a formula has an added apostrophe, and control characters are escaped, in {:?}", Vec::from_iter(&self.protected))),
+(self.is_plain && self.positions.contains_key(DOCUMENT)).then(|| format!("documents that do not fit the columns are in {DOCUMENT}, as JSON")),
+];
+        notes.into_iter().flatten().collect()
     }
 
     /// Returns the cells of a record that was observed.
@@ -130,8 +165,12 @@ impl Layout {
             let Some(&position) = self.positions.get(name) else {
                 continue;
             };
-            let text = string(value).filter(|_| self.columns[position].1 != ColumnType::Json);
-            cells[position] = text.unwrap_or_else(|| json_cell(value.get()));
+            cells[position] = match string(value) {
+                Some(text) if self.is_plain => protect(&text),
+                Some(text) if self.columns[position].1 != ColumnType::Json => text,
+                None if self.is_plain && value.get() == "null" => String::new(),
+                Some(_) | None => json_cell(value.get()),
+            };
         }
         cells
     }
@@ -162,6 +201,26 @@ fn is_plain(text: &str) -> bool {
     let is_special = |character: char| (character.is_control() && character != '\n') || character == '\u{feff}';
     let has_formula = text.starts_with(FORMULA_STARTS) || has_inner_formula(text);
     !text.is_empty() && text.trim() == text && !has_formula && !text.contains(is_special)
+}
+
+/// Puts an apostrophe wherever a spreadsheet could find the start of a formula, and escapes the characters that control a terminal.
+fn protect(text: &str) -> String {
+    // A signed number is no formula.
+    let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
+    let mut safe = String::with_capacity(text.len());
+    for part in text.split_inclusive([';', '\n', '\r', '\t']) {
+        if !is_number && part.trim_start_matches([' ', '"']).starts_with(FORMULA_STARTS) {
+            safe.push('\'');
+        }
+        for character in part.chars() {
+            if character.is_control() && !matches!(character, '\n' | '\r' | '\t') {
+                safe.extend(character.escape_unicode());
+            } else {
+                safe.push(character);
+            }
+        }
+    }
+    safe
 }
 
 #[cfg(test)]

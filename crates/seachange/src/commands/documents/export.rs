@@ -15,6 +15,7 @@ use super::columns::Columns;
 use super::find::{PAGE_DOCUMENTS, Pages, Search};
 use super::record;
 use crate::cli::exit::CliError;
+use crate::cli::output_file::{self, Compressor};
 use crate::cli::{durable_file, home, output};
 
 /// The format of an export.
@@ -37,12 +38,15 @@ are not exported. All documents reflect one log index.")]
 pub struct Arguments {
     #[command(flatten)]
     pub search: Search,
-    /// File to create or replace [default: standard output]
+    /// File to create or replace, which is compressed if its name ends in .gz or .zst [default: standard output]
     #[arg(long, value_name = "FILE", value_parser = home::path())]
     pub output: Option<PathBuf>,
-    /// Format of the export [default: csv if the file's name ends in .csv, and otherwise ndjson]
+    /// Format of the export [default: csv with --plain or if the file is named .csv, and otherwise ndjson]
     #[arg(long)]
     pub format: Option<Format>,
+    /// Write CSV for other tools: ordinary titles, and empty cells for null. An import cannot restore all types from it
+    #[arg(long)]
+    pub plain: bool,
     /// Leave out the documents that are files, instead of failing
     #[arg(long)]
     pub skip_files: bool,
@@ -59,6 +63,12 @@ struct Spool {
 
 impl Arguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        if self.plain && !self.is_csv() {
+            return Err(CliError::usage("--plain applies only to CSV", "Omit --plain or --format.").into());
+        }
+        if let Some(path) = &self.output {
+            output_file::warn_if_misleading(path, if self.is_csv() { "csv" } else { "ndjson" });
+        }
         let spool = self
             .search
             .consistently("/documents", environment, |pages| self.read(pages))
@@ -75,18 +85,29 @@ impl Arguments {
             }
             return Ok(());
         };
-        let written = durable_file::replace(path, |file| spool.write_to(file));
+        let written = durable_file::replace(path, |file| {
+            let mut out = Compressor::new(path, file);
+            spool.write_to(&mut out)?;
+            out.finish()
+        });
         written.with_context(|| format!("cannot write {}", path.display()))?;
         let summary = json!({"documents": documents, "skipped_files": skipped_files});
         self.search.cluster.print(&summary, text)
     }
 
+    fn is_csv(&self) -> bool {
+        let is_named_csv = self
+            .output
+            .as_ref()
+            .is_some_and(|path| output_file::extension(path) == "csv");
+        self.format
+            .map_or(self.plain || is_named_csv, |format| format == Format::Csv)
+    }
+
     async fn read(&self, mut pages: Pages) -> anyhow::Result<Spool> {
-        let extension = self.output.as_ref().and_then(|path| path.extension());
-        let is_named_csv = extension.is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
         let mut columns = None;
-        if self.format.map_or(is_named_csv, |format| format == Format::Csv) {
-            columns = Some(Columns::new(pages.collection.schema().await?.as_ref()));
+        if self.is_csv() {
+            columns = Some(Columns::new(pages.collection.schema().await?.as_ref(), self.plain));
         }
         let mut records = BufWriter::new(tempfile::tempfile().context("cannot create a temporary file")?);
         let (mut documents, mut skipped_files) = (0, 0);
@@ -130,6 +151,10 @@ impl Spool {
             std::io::copy(&mut self.records, &mut out)?;
             return out.flush();
         };
+        layout
+            .notes()
+            .iter()
+            .for_each(|note| output::progress(format!("note: {}", output::one_line(note))));
         // The error keeps its kind, so that a closed pipe is recognized.
         let as_io = |error: csv::Error| match error.kind() {
             csv::ErrorKind::Io(cause) => std::io::Error::new(cause.kind(), error.to_string()),

@@ -21,6 +21,7 @@ use self::line::{Line, quoted};
 use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
+use crate::cli::output_file::{self, Compressor};
 use crate::cli::{durable_file, output};
 use crate::commands::tables::view::consistently;
 
@@ -44,7 +45,7 @@ pub struct ExportArguments {
     /// Table to export; can be repeated [default: all]
     #[arg(long = "table", value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// Output file [default: standard output]
+    /// Output file, which is compressed if its name ends in .gz or .zst [default: standard output]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Write nothing and fail if the export would omit state that --exclude does not name
@@ -84,7 +85,10 @@ impl ExportArguments {
         };
         let cannot_write = || format!("cannot write {}", path.display());
         let destination = Destination::create(path).with_context(cannot_write)?;
-        let count = self.export(&selection, &destination.file).await?;
+        output_file::warn_if_misleading(path, "ndjson");
+        let mut out = Compressor::new(path, &destination.file);
+        let count = self.export(&selection, &mut out).await?;
+        out.finish().with_context(cannot_write)?;
         destination.complete().with_context(cannot_write)?;
         let count = output::grouped(count);
         output::progress(format!("exported {count} rows to {}", path.display()));
