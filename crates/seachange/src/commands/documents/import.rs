@@ -9,10 +9,12 @@ use serde::Serialize;
 
 use super::api::{self, Collection, counted};
 use super::record::{self, Write};
+use super::repeated_ids::RepeatedIds;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::{home, output};
-use crate::commands::data::payloads::{DecimalMark, Format, InvalidPayload, Payload, ReadOptions, Types};
+use crate::commands::data::dry_run::DryRun;
+use crate::commands::data::payloads::{FileFlags, InvalidPayload, Payload, ReadOptions, Types};
 use crate::commands::data::send::reading::{self, Batch, Reading, display_name};
 use crate::commands::data::send::selection::Selection;
 
@@ -51,21 +53,11 @@ pub struct Arguments {
     /// Take each id from this field, which remains in the document
     #[arg(long, value_name = "FIELD")]
     pub id: Option<String>,
-    /// Format of the file, if it cannot be detected from the content
+    #[command(flatten)]
+    pub input: FileFlags,
+    /// Read the whole file and report its types and problems, without writing anything (exit code 5: warnings)
     #[arg(long)]
-    pub format: Option<Format>,
-    /// CSV or TSV columns to keep as strings, even if they look like numbers
-    #[arg(long, value_name = "COLUMN[,…]", value_delimiter = ',')]
-    pub text: Vec<String>,
-    /// Line of the CSV or TSV header, if it is not found automatically; the lines above it are skipped
-    #[arg(long, value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub header_line: Option<u64>,
-    /// Decimal mark of the numbers in a CSV or TSV file; required for ambiguous numbers such as 1.200
-    #[arg(long, value_name = "MARK")]
-    pub decimal_mark: Option<DecimalMark>,
-    /// Read the file as if the collection had no schema; the cluster still validates each document
-    #[arg(long)]
-    pub ignore_schema: bool,
+    pub dry_run: bool,
     /// Start at this line of the file, or this element of a JSON array, counting from 1
     #[arg(long, default_value_t = 1, value_name = "LINE")]
     pub from_line: u64,
@@ -95,6 +87,7 @@ struct Import<'a> {
     positions: Vec<u64>,
     bytes: usize,
     summary: Summary,
+    ids: RepeatedIds,
 }
 
 impl Arguments {
@@ -103,6 +96,16 @@ impl Arguments {
         let mut reading = self.open(&collection, environment).await?;
         if !self.cluster.json {
             output::progress(format!("reading {} as {}", display_name(&self.file), reading.format));
+            reading.survey.describe().into_iter().for_each(output::progress);
+        }
+        let mut ids = RepeatedIds::default();
+        if self.dry_run {
+            let mut found = DryRun::of(&mut reading, |position, row| {
+                record::decode(row, self.id.as_deref()).map(|it| ids.add(it.id.as_deref(), position))
+            })
+            .await?;
+            found.warnings.extend(ids.warning());
+            return found.conclude(&self.cluster);
         }
         let mut import = Import {
             arguments: &self,
@@ -112,6 +115,7 @@ impl Arguments {
             positions: Vec::new(),
             bytes: 0,
             summary: Summary::default(),
+            ids,
         };
         let result = import.run(&mut reading).await;
         let summary = import.summary;
@@ -132,16 +136,13 @@ impl Arguments {
 
     async fn open(&self, collection: &Collection, environment: &Environment) -> anyhow::Result<Reading> {
         let (file, bytes_total) = reading::open(&self.file)?;
-        let schema = collection.schema().await?.filter(|_| !self.ignore_schema);
+        let schema = collection.schema().await?.filter(|_| !self.input.ignore_schema);
         let options = ReadOptions {
-            format: self.format,
-            text: self.text.iter().map(|column| column.trim().to_owned()).collect(),
+            key: self.id.clone(),
             types: Types::of_collection(schema.as_ref()),
-            header_line: self.header_line,
-            decimal_mark: self.decimal_mark,
             has_table_name: reading::has_table_extension(&self.file),
             verbatim_bytes_max: Some(LINE_BYTES_MAX),
-            ..ReadOptions::default()
+            ..self.input.options()
         };
         let selection = Selection::from_line(self.from_line.max(1));
         let reading = reading::begin(file, bytes_total, options, selection, environment).await;
@@ -164,7 +165,7 @@ impl Import<'_> {
                 }
                 Batch::Warnings(warnings) => {
                     self.summary.warnings = warnings;
-                    self.summary.warnings.extend(self.warning());
+                    self.summary.warnings.extend(self.warning().or(self.ids.warning()));
                     return self.flush().await;
                 }
                 Batch::Unreadable(unreadable) => {
@@ -215,6 +216,7 @@ impl Import<'_> {
                 if self.writes.len() == BULK_WRITES || self.bytes + bytes > BULK_BYTES {
                     self.flush().await?;
                 }
+                self.ids.add(write.id.as_deref(), position);
                 self.bytes += bytes;
                 self.writes.push(write);
                 self.positions.push(position);

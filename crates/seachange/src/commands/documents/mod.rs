@@ -7,6 +7,7 @@ mod export;
 mod find;
 mod import;
 mod record;
+mod repeated_ids;
 mod rules;
 mod single;
 

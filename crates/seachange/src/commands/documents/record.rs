@@ -115,7 +115,11 @@ fn find<'a>(members: &Members<'a>, name: &str) -> Result<Option<&'a RawValue>, S
 }
 
 fn as_id(field: &str, value: &RawValue) -> Result<String, String> {
-    let text = value.get();
+    // MongoDB exports an ObjectId as an object.
+    let text = match members(value.get()).as_deref() {
+        Some([(name, id)]) if name == "$oid" => id.get(),
+        Some(_) | None => value.get(),
+    };
     if text.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.to_owned());
     }

@@ -24,14 +24,14 @@ pub struct KafkaFlags {
     /// From Kafka, copy the ACLs at the switch
     #[arg(long)]
     pub acls: bool,
-    /// From Kafka, list the topics, configs, groups and ACLs that cannot be copied, and change nothing
+    /// Change nothing, and list a file's types and problems, or the topics, configs, groups and ACLs that cannot be copied from Kafka
     #[arg(long)]
     pub dry_run: bool,
 }
 
 impl KafkaFlags {
     pub(super) fn are_set(&self) -> bool {
-        self.acls || self.dry_run || !self.included_topics.is_empty() || !self.renamed_topics.is_empty()
+        self.acls || !self.included_topics.is_empty() || !self.renamed_topics.is_empty()
     }
 }
 

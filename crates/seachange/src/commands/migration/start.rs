@@ -51,9 +51,15 @@ impl StartArguments {
     /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
     fn check_flags(&self, source: Option<&Source>, mapping: &MappingSpec) -> Result<(), CliError> {
         self.import.check(source)?;
+        if self.kafka.dry_run && !matches!(source, Some(Source::File(_))) {
+            return Err(CliError::usage(
+                "--dry-run requires a file or --from kafka://HOST:PORT",
+                "Omit the flag.",
+            ));
+        }
         if self.kafka.are_set() {
             return Err(CliError::usage(
-                "--dry-run, --acls, --include-topic and --rename-topic require --from kafka://HOST:PORT",
+                "--acls, --include-topic and --rename-topic require --from kafka://HOST:PORT",
                 "Omit the flag.",
             ));
         }
@@ -107,6 +113,11 @@ impl StartArguments {
         if let Some(name) = self.from.iter().find(|one| source.is_none() && !one.contains(':')) {
             let remedy = "Specify another cluster as HOST:PORT, and etcd as etcd://HOST:PORT/PREFIX.";
             return Err(CliError::failed(format!("there is no file {name}"), remedy).into());
+        }
+        if self.kafka.dry_run
+            && let Some(source) = source
+        {
+            return source::run(source, &self, &admin, remote).await;
         }
         // Earlier versions of documents are selected and renamed with jq programs.
         let copies_history =

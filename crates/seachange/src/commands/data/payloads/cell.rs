@@ -5,6 +5,9 @@ use serde_json::Value;
 use super::number::{self, Notation, UncertainNumber};
 use super::validation::type_names;
 
+/// Maximum number of characters of a cell that a message shows.
+const CELL_CHARS_MAX: usize = 40;
+
 /// The set of JSON types that a field allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Kinds {
@@ -40,6 +43,12 @@ impl Kinds {
         object: true,
         ..Kinds::UNTYPED
     };
+
+    pub(super) fn of(schema: &Value) -> Kinds {
+        let mut kinds = Kinds::UNTYPED;
+        kinds.add(schema);
+        kinds
+    }
 
     /// Adds the types that one subschema declares directly.
     pub(super) fn add(&mut self, schema: &Value) {
@@ -117,6 +126,14 @@ fn parse_bool(cell: &str) -> Option<bool> {
         "true" | "True" | "TRUE" => Some(true),
         "false" | "False" | "FALSE" => Some(false),
         _ => None,
+    }
+}
+
+/// Returns the start of a cell in quotation marks, with control characters escaped.
+pub(super) fn excerpt(cell: &str) -> String {
+    match cell.char_indices().nth(CELL_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}…", &cell[..end]),
+        None => format!("{cell:?}"),
     }
 }
 

@@ -2,8 +2,10 @@
 //! streamed, so memory use does not grow with their size.
 
 mod cell;
+mod column;
 mod compression;
 pub mod documents;
+mod flags;
 mod format;
 mod header;
 mod json;
@@ -16,12 +18,15 @@ mod types;
 mod validation;
 mod whole_numbers;
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::wire::limits::COMMAND_BYTES_MAX;
 
+pub use column::Survey;
+pub use flags::FileFlags;
 pub use format::Format;
 use json::Values;
 use lines::Lines;
@@ -29,6 +34,9 @@ pub use number::DecimalMark;
 use table::Table;
 use text::Text;
 pub use types::Types;
+
+/// The number of bytes that are read before anything is written, to infer the types and to reject an unreadable file.
+const SURVEY_BYTES: u64 = 64 << 20;
 
 /// One payload of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +131,14 @@ pub struct ReadOptions {
     pub text: Vec<String>,
     /// The field types from the command's schema.
     pub types: Types,
+    /// The field types of a schema that the cluster checks by itself, and that renames no column.
+    pub hints: Types,
+    /// The types that the user has specified, by column.
+    pub overrides: BTreeMap<String, column::Override>,
+    /// The field that identifies a row.
+    pub key: Option<String>,
+    /// The findings of the first pass, if there was one.
+    pub survey: Survey,
     /// The line of a table's header, or `None` to search for it.
     pub header_line: Option<u64>,
     /// The decimal mark of a table's numbers, if it is known.
@@ -257,10 +273,16 @@ impl Payloads {
         matches!(self.reading, Reading::Values(_))
     }
 
-    /// Returns the number of decompressed bytes read so far.
-    #[must_use]
-    pub fn text_bytes(&self) -> u64 {
-        self.text_bytes.load(Ordering::Relaxed)
+    /// Makes the first pass over the start of the file.
+    ///
+    /// # Errors
+    /// That part cannot be read.
+    pub fn survey(mut self) -> Result<Survey, Unreadable> {
+        while self.text_bytes.load(Ordering::Relaxed) < SURVEY_BYTES && self.next_payload()?.is_some() {}
+        Ok(match &self.reading {
+            Reading::Table(table) => table.survey(),
+            Reading::Lines(_) | Reading::Values(_) => Survey::default(),
+        })
     }
 
     /// Returns the next payload, or `None` at the end of the file.

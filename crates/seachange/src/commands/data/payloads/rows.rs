@@ -57,6 +57,8 @@ impl<R: BufRead> Rows<R> {
             syntax: Syntax::RowStart,
             left: ROW_BYTES_MAX,
             after_cr: false,
+            line: lines_before + 1,
+            multiline_since: None,
         };
         let mut builder = csv::ReaderBuilder::new();
         builder.delimiter(dialect.delimiter).has_headers(false).flexible(true);
@@ -92,6 +94,9 @@ struct Normalized<R> {
     left: usize,
     /// Whether the last byte was a carriage return.
     after_cr: bool,
+    line: u64,
+    /// The first line of the current cell, if it spans lines.
+    multiline_since: Option<u64>,
 }
 
 impl<R: BufRead> Read for Normalized<R> {
@@ -111,6 +116,22 @@ impl<R: BufRead> Read for Normalized<R> {
             }
             let mut used = 0;
             while let Some(&byte) = input.get(used).filter(|_| written < most) {
+                if let Some(first) = self.multiline_since
+                    && self.syntax != Syntax::Quoted
+                    && ![b'"', b' ', b'\t', b'\r', b'\n', delimiter].contains(&byte)
+                {
+                    // The earlier rows are returned first.
+                    if written > 0 {
+                        break;
+                    }
+                    let what = format!(
+                        "line {first} has an unclosed quotation mark, which would join the lines {first} to {}",
+                        self.line
+                    );
+                    return Err(
+                        Unreadable::new(what, "Close it. Within a quoted cell, write a quotation mark twice.").into(),
+                    );
+                }
                 let is_dropped =
                     byte == b'\n' && self.after_cr || byte == b' ' && is_padded && self.syntax == Syntax::CellStart;
                 let is_blank_line = !is_dropped && self.syntax == Syntax::RowStart && matches!(byte, b'\n' | b'\r');
@@ -121,6 +142,12 @@ impl<R: BufRead> Read for Normalized<R> {
                         byte => byte,
                     };
                     self.syntax = self.syntax.after(out[written], out[written] == delimiter);
+                    let ends_line = out[written] == b'\n';
+                    self.multiline_since = self
+                        .multiline_since
+                        .or(ends_line.then_some(self.line))
+                        .filter(|_| !matches!(self.syntax, Syntax::RowStart | Syntax::CellStart));
+                    self.line += u64::from(ends_line);
                     written += 1;
                 }
                 if !is_blank_line {

@@ -5,18 +5,16 @@ use std::collections::{BTreeSet, VecDeque};
 use client::wire::limits::COMMAND_BYTES_MAX;
 use csv::StringRecord;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
-use super::cell::Kinds;
-use super::documents::ColumnType;
+use super::cell::{Kinds, excerpt};
+use super::column::{Column, Override, RowNumbers, Survey};
+use super::documents::ID;
 use super::header::Layout;
-use super::number::Notation;
+use super::number::{DecimalMark, Notation};
 use super::rows::Rows;
 use super::validation::Violation;
 use super::{InvalidPayload, Payload, ReadOptions, Skipped, Source, Types, Unreadable};
 
-/// Maximum number of characters of a cell that a message shows.
-const CELL_CHARS_MAX: usize = 40;
 /// The labels of a row of totals.
 const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
 
@@ -26,24 +24,16 @@ pub(super) struct Table {
     /// The rows above the header that have not been returned yet.
     preamble: VecDeque<(u64, Skipped)>,
     columns: Vec<Column>,
+    /// The state of an unnamed first column, which is omitted as long as it only numbers the rows.
+    row_numbers: RowNumbers,
+    /// Whether an unknown field would make a row invalid.
+    is_closed: bool,
     types: Types,
-    /// The fields of the columns that the user wants as strings, whatever the schema says.
-    text_fields: Vec<String>,
+    /// The fields of the columns whose type the user has chosen, whatever the schema says.
+    exempt_fields: Vec<String>,
     notation: Notation,
     accepts_ambiguous_numbers: bool,
     warnings: Warnings,
-}
-
-struct Column {
-    /// The text in the header.
-    title: String,
-    /// The name of the field. Empty for an unnamed column, whose cells are dropped.
-    field: String,
-    /// The name as a JSON string.
-    quoted: String,
-    kinds: Kinds,
-    /// Whether each cell is a JSON value, in which case `kinds` does not apply.
-    is_json: bool,
 }
 
 /// Signs that the file was misread, with at most one example of each.
@@ -62,29 +52,29 @@ impl Table {
         let mut rows = Rows::new(source, layout.dialect, layout.line - 1);
         let header = rows.next_row()?.map(|(_, header)| header).unwrap_or_default();
         let titles: Vec<String> = header.iter().map(|title| title.trim().to_owned()).collect();
-        let fields = expected.types.field_names(&titles);
+        let mut fields = expected.types.field_names(&titles);
         check_header(&titles, &fields, layout.line, expected)?;
-        let mut text_fields = Vec::new();
-        let column = |(title, field): (String, String)| {
-            let declared = expected.types.declared(&title).1;
-            let kinds = if declared == ColumnType::Text {
-                Kinds::TEXT.omitted_if_empty()
-            } else if expected.text.contains(&title) || expected.text.contains(&field) {
-                text_fields.push(field.clone());
-                Kinds::TEXT
-            } else {
-                expected.types.of_field(&field)
-            };
-            let quoted = Value::from(field.as_str()).to_string();
-            Column {
-                title,
-                field,
-                quoted,
-                kinds,
-                is_json: declared == ColumnType::Json,
-            }
-        };
-        let columns = titles.into_iter().zip(fields).map(column).collect();
+        name_unnamed(&mut fields);
+        check_flags(&titles, &fields, expected)?;
+        let is_export = expected.types.is_collection() && fields.first().is_some_and(|first| first == ID);
+        let numeric = titles
+            .iter()
+            .find(|it| !is_export && expected.header_line.is_none() && DecimalMark::Point.parse(it).is_some());
+        let missing_header = numeric.map(|title| format!("line {} is read as the header, although {} looks like data. Add a header, or confirm this one with --header-line", layout.line, excerpt(title)));
+        let columns: Vec<_> = titles
+            .into_iter()
+            .zip(fields)
+            .map(|(title, field)| Column::new(title, field, expected, is_export))
+            .collect();
+        let exempt_fields = columns
+            .iter()
+            .filter(|it| it.is_exempt)
+            .map(|it| it.field.clone())
+            .collect();
+        let may_number_rows = columns
+            .first()
+            .is_some_and(|it| it.title.is_empty() && !it.is_exempt && expected.key.as_ref() != Some(&it.field))
+            && !expected.survey.has_row_names;
         let uncertain_header = layout.alternative_line.map(|other| {
             let line = layout.line;
             format!(
@@ -96,14 +86,20 @@ impl Table {
             preamble: layout.skipped.into(),
             columns,
             types: expected.types.clone(),
-            text_fields,
+            row_numbers: if may_number_rows {
+                RowNumbers::Start
+            } else {
+                RowNumbers::Absent
+            },
+            is_closed: expected.types.is_closed() || expected.hints.is_closed(),
+            exempt_fields,
             notation: Notation {
                 mark: expected.decimal_mark,
                 delimiter: layout.dialect.delimiter,
             },
             accepts_ambiguous_numbers: expected.accepts_ambiguous_numbers,
             warnings: Warnings {
-                uncertain_header,
+                uncertain_header: uncertain_header.or(missing_header),
                 ..Warnings::default()
             },
         })
@@ -111,8 +107,20 @@ impl Table {
 
     /// Returns the field names, omitting unnamed columns.
     pub(super) fn fields(&self) -> Vec<&str> {
-        let fields = self.columns.iter().map(|column| column.field.as_str());
-        fields.filter(|field| !field.is_empty()).collect()
+        self.columns
+            .iter()
+            .filter(|it| !it.title.is_empty())
+            .map(|it| it.field.as_str())
+            .collect()
+    }
+
+    pub(super) fn survey(&self) -> Survey {
+        let mut survey = Survey {
+            has_row_names: self.row_numbers == RowNumbers::Absent,
+            ..Survey::default()
+        };
+        self.columns.iter().for_each(|column| column.add_to(&mut survey));
+        survey
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
@@ -124,7 +132,11 @@ impl Table {
             &warnings.violation,
             &warnings.totals,
         ];
-        all.into_iter().flatten().cloned().collect()
+        all.into_iter()
+            .flatten()
+            .cloned()
+            .chain(self.columns.iter().flat_map(Column::warnings))
+            .collect()
     }
 
     pub(super) fn next_payload(&mut self) -> Result<Option<Payload>, Unreadable> {
@@ -135,6 +147,13 @@ impl Table {
         let Some((position, row)) = self.rows.next_row()? else {
             return Ok(None);
         };
+        if self.row_numbers != RowNumbers::Absent {
+            self.row_numbers = if self.is_header(&row) {
+                RowNumbers::Start
+            } else {
+                self.row_numbers.after(row.get(0).unwrap_or_default().trim())
+            };
+        }
         let content = if row.iter().all(|cell| cell.trim().is_empty()) {
             Err(InvalidPayload::Skipped(Skipped::Empty))
         } else if row.len() != self.columns.len() {
@@ -164,15 +183,17 @@ impl Table {
             cells: row.iter().map(str::to_owned).collect(),
         };
         let mut object = String::from("{");
-        for (at, (column, cell)) in self.columns.iter().zip(row).enumerate() {
-            if column.field.is_empty() {
-                // pandas writes its index as an unnamed first column.
-                if at > 0 && !cell.trim().is_empty() {
-                    self.warnings.dropped_cell.get_or_insert_with(|| {
-                        let (number, cell) = (at + 1, excerpt(cell));
-                        format!("column {number} has no name, so its cells are ignored, such as {cell} on line {line}")
-                    });
-                }
+        for (at, (column, cell)) in self.columns.iter_mut().zip(row).enumerate() {
+            let is_unnamed = column.title.is_empty();
+            if column.specified == Some(Override::Skip)
+                || is_unnamed && cell.trim().is_empty()
+                || at == 0 && self.row_numbers != RowNumbers::Absent
+            {
+                continue;
+            }
+            // After a filter or a sort, pandas writes the earlier numbers of the rows.
+            if at == 0 && is_unnamed && self.is_closed && !column.is_exempt && cell.parse::<u32>().is_ok() {
+                self.warnings.dropped_cell.get_or_insert_with(|| format!("the first column has no name, and the schema allows no further field, so {cell} on line {line} is ignored as a row number"));
                 continue;
             }
             let mut read = if !column.is_json {
@@ -199,6 +220,7 @@ impl Table {
             }
             let read = read.map_err(|error| invalid(format!("column {:?}: {} {error}", column.field, excerpt(cell))));
             let Some(value) = read? else { continue };
+            let value = column.accept(value, cell, line).map_err(invalid)?;
             if object.len() > 1 {
                 object.push(',');
             }
@@ -215,7 +237,7 @@ impl Table {
     }
 
     fn check_schema(&mut self, object: &str, line: u64, row: &StringRecord) -> Result<(), String> {
-        let checked = self.types.check(object, &self.text_fields);
+        let checked = self.types.check(object, &self.exempt_fields);
         let tolerated = checked.map_err(|violation| self.describe(&violation, row))?;
         if let Some(violation) = tolerated.filter(|_| self.warnings.violation.is_none()) {
             let reason = self.describe(&violation, row);
@@ -244,10 +266,6 @@ impl Table {
 }
 
 fn check_header(titles: &[String], fields: &[String], line: u64, expected: &ReadOptions) -> Result<(), Unreadable> {
-    let columns = || {
-        let named = titles.iter().map(String::as_str).filter(|title| !title.is_empty());
-        format!("Its columns are {}.", named.collect::<Vec<_>>().join(", "))
-    };
     let missing = expected.types.missing(fields);
     // An unknown column may be the missing one under another name, whose values the application would drop.
     let has_unknown = fields
@@ -258,26 +276,43 @@ fn check_header(titles: &[String], fields: &[String], line: u64, expected: &Read
         let missing = missing.join(", ");
         let what = format!("its header, on line {line}, lacks columns that the schema requires: {missing}");
         let remedy = "Add or rename them, specify another line with --header-line, or use --ignore-schema.";
-        return Err(Unreadable::new(what, format!("{} {remedy}", columns())));
+        return Err(Unreadable::new(what, format!("{} {remedy}", describe_columns(titles))));
     }
     let mut seen = BTreeSet::new();
     if let Some(twice) = fields.iter().find(|field| !field.is_empty() && !seen.insert(*field)) {
         let what = format!("its header has two columns named {twice:?}");
         return Err(Unreadable::new(what, "Give each column a unique name."));
     }
-    let is_unknown = |name: &&String| !titles.contains(name) && !fields.contains(name);
-    if let Some(unknown) = expected.text.iter().find(is_unknown) {
-        let what = format!("it has no column {unknown:?}, which was specified with --text");
-        return Err(Unreadable::new(what, columns()));
-    }
     Ok(())
 }
 
-/// Returns the start of a cell in quotation marks, with control characters escaped.
-fn excerpt(cell: &str) -> String {
-    match cell.char_indices().nth(CELL_CHARS_MAX) {
-        Some((end, _)) => format!("{:?}…", &cell[..end]),
-        None => format!("{cell:?}"),
+fn check_flags(titles: &[String], fields: &[String], expected: &ReadOptions) -> Result<(), Unreadable> {
+    let mut named = expected
+        .text
+        .iter()
+        .map(|it| (it, "--text"))
+        .chain(expected.overrides.keys().map(|it| (it, "--type")));
+    match named.find(|(name, _)| !titles.contains(name) && !fields.contains(name)) {
+        Some((unknown, flag)) => Err(Unreadable::new(
+            format!("it has no column {unknown:?}, which was specified with {flag}"),
+            describe_columns(titles),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn describe_columns(titles: &[String]) -> String {
+    let named = titles.iter().map(String::as_str).filter(|title| !title.is_empty());
+    format!("Its columns are {}.", named.collect::<Vec<_>>().join(", "))
+}
+
+fn name_unnamed(fields: &mut [String]) {
+    let taken: BTreeSet<String> = fields.iter().cloned().collect();
+    for (number, field) in (1..).zip(fields).filter(|(_, field)| field.is_empty()) {
+        *field = format!("column_{number}");
+        while taken.contains(field) {
+            field.push('_');
+        }
     }
 }
 

@@ -79,13 +79,17 @@ impl Types {
         self.is_lenient
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.schema["additionalProperties"] == false
+    }
+
     pub(super) fn is_collection(&self) -> bool {
         self.is_collection
     }
 
     /// Splits a column's title into its name and the type that it declares.
     pub(super) fn declared<'t>(&self, title: &'t str) -> (&'t str, ColumnType) {
-        if self.is_collection {
+        if self.is_collection || title.contains(':') && !self.has_field(title) {
             ColumnType::split(title)
         } else {
             (title, ColumnType::Inferred)

@@ -24,6 +24,7 @@ use crate::cli::exit::{CliError, Exit};
 use crate::cli::interrupt::Interrupts;
 use crate::cli::output::{self, Progress};
 use crate::commands::apps::active_version;
+use crate::commands::data::dry_run::DryRun;
 use crate::commands::data::payloads::{ReadOptions, Types, Unreadable};
 
 /// Time for which the cluster retains an idle session, and with it the outcome of each line.
@@ -77,6 +78,18 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     };
     if !arguments.cluster.json && reading.format != "NDJSON" {
         output::progress(format!("reading {} as {}", display_name(path), reading.format));
+        reading.survey.describe().into_iter().for_each(output::progress);
+    }
+    if arguments.dry_run {
+        let is_json = reading.format.starts_with("NDJSON");
+        let check = |_, row: &[u8]| match serde_json::from_slice::<serde::de::IgnoredAny>(row) {
+            Err(error) if is_json => Err(format!("it is not valid JSON: {error}")),
+            Ok(_) | Err(_) => Ok(()),
+        };
+        return futures::select_biased! {
+            () = interrupts.next().fuse() => Err(CliError::failed("interrupted", "").with_code("interrupted").into()),
+            found = DryRun::of(&mut reading, check).fuse() => found?.conclude(&arguments.cluster),
+        };
     }
     let mut run = Run {
         arguments,
@@ -101,13 +114,9 @@ async fn begin(
     let (file, bytes_total) = reading::open(path)?;
     let types = types(arguments, environment).await?;
     let expected = ReadOptions {
-        format: arguments.format,
-        text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
         types: if arguments.strict { types } else { types.lenient() },
-        header_line: arguments.header_line,
-        decimal_mark: arguments.decimal_mark,
         has_table_name: has_table_extension(path),
-        ..ReadOptions::default()
+        ..arguments.input.options()
     };
     let reading = reading::begin(file, bytes_total, expected, selection, environment).await;
     reading.map_err(|unreadable| {
@@ -123,7 +132,7 @@ async fn begin(
 /// Returns the payload's field types from the command's schema, if it has one. An unknown command is detected when the
 /// first line is sent.
 async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Result<Types> {
-    if arguments.ignore_schema {
+    if arguments.input.ignore_schema {
         return Ok(Types::default());
     }
     let admin = arguments.cluster.admin(environment)?;

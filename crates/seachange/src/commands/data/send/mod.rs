@@ -16,7 +16,7 @@ use client::wire::limits::COMMAND_BYTES_MAX;
 use client::wire::{CommandOutcome, CommandReply};
 use environment::Environment;
 
-use super::payloads::{DecimalMark, Format};
+use super::payloads::FileFlags;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
@@ -33,6 +33,7 @@ Example:
 The file can be NDJSON, a JSON array, or CSV or TSV with a header, optionally compressed with gzip or zstd. Commands are sent in
 file order. After Ctrl-C, or if no node responds, the flags for resuming are printed. Resuming with them skips no line and applies
 no line twice.")]
+#[command(mut_group("FileFlags", |group| group.requires("file")))]
 pub struct Arguments {
     /// Application name
     pub app: String,
@@ -51,21 +52,11 @@ pub struct Arguments {
     /// File of payloads; - reads standard input
     #[arg(long, value_name = "FILE", value_parser = home::path())]
     pub file: Option<PathBuf>,
-    /// Format of the file, if it cannot be detected from the content
-    #[arg(long, requires = "file")]
-    pub format: Option<Format>,
-    /// CSV or TSV columns to keep as strings, even if they look like numbers
-    #[arg(long, requires = "file", value_name = "COLUMN[,…]", value_delimiter = ',')]
-    pub text: Vec<String>,
-    /// Line of the CSV or TSV header, if it is not found automatically; the lines above it are skipped
-    #[arg(long, requires = "file", value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub header_line: Option<u64>,
-    /// Decimal mark of the numbers in a CSV or TSV file; required for ambiguous numbers such as 1.200
-    #[arg(long, requires = "file", value_name = "MARK")]
-    pub decimal_mark: Option<DecimalMark>,
-    /// Read the file as if the command had no schema
-    #[arg(long, requires = "file")]
-    pub ignore_schema: bool,
+    #[command(flatten)]
+    pub input: FileFlags,
+    /// Read the whole file and report its types and problems, without writing anything (exit code 5: warnings)
+    #[arg(long, requires = "file", conflicts_with_all = ["payload", "bytes", "blob"])]
+    pub dry_run: bool,
     /// Also skip CSV and TSV rows that violate the schema's bounds, choices or required fields, instead of warning
     #[arg(long, requires = "file")]
     pub strict: bool,

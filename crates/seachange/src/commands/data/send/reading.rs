@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,11 +12,8 @@ use environment::channel::{mpsc, oneshot};
 
 use super::selection::Selection;
 use crate::cli::exit::CliError;
-use crate::commands::data::payloads::{Payload, Payloads, ReadOptions, Unreadable};
+use crate::commands::data::payloads::{Payload, Payloads, ReadOptions, Survey, Unreadable};
 
-/// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected before
-/// any of it is applied. Validating these bytes takes much less time than sending them.
-const CHECKED_BYTES: u64 = 64 << 20;
 /// Maximum number of payloads in one batch. `BATCH_BYTES` limits their total size.
 const BATCH: usize = 64;
 const BATCH_BYTES: usize = 256 << 10;
@@ -35,6 +33,7 @@ pub(crate) struct Reading {
     batches: mpsc::Receiver<Batch>,
     /// The detected format of the file.
     pub(crate) format: String,
+    pub(crate) survey: Survey,
     /// Whether a payload's position counts JSON values instead of lines.
     pub(crate) counts_values: bool,
     /// Size of the file, if known. `bytes` counts the bytes read so far.
@@ -82,11 +81,18 @@ pub(crate) fn display_name(path: &Path) -> String {
     }
 }
 
-/// Opens the file and returns it with its size. The file is `None` for standard input. The size is `None` for pipes and
+/// Opens the file and returns it with its size. The file is `None` for a pipe on standard input. The size is `None` for pipes and
 /// devices.
 pub(crate) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
     if path == Path::new("-") {
-        return Ok((None, None));
+        let file = std::io::stdin().as_fd().try_clone_to_owned().map(File::from).ok();
+        let redirected = file.and_then(|file| {
+            file.metadata()
+                .ok()
+                .filter(|it| it.is_file())
+                .map(|it| (file, it.len()))
+        });
+        return Ok(redirected.unzip());
     }
     let unreadable = |error| CliError::failed(format!("cannot read {}: {error}", path.display()), "");
     let file = File::open(path).map_err(unreadable)?;
@@ -102,7 +108,7 @@ pub(crate) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError>
 pub(crate) async fn begin(
     file: Option<File>,
     bytes_total: Option<u64>,
-    expected: ReadOptions,
+    mut expected: ReadOptions,
     selection: Selection,
     environment: &Environment,
 ) -> Result<Reading, Unreadable> {
@@ -113,7 +119,7 @@ pub(crate) async fn begin(
     environment.spawn_worker("payloads", async move {
         let batch_max = if bytes_total.is_some() { BATCH } else { 1 };
         let checked = match (&file, bytes_total) {
-            (Some(file), Some(_)) => check(file, &expected),
+            (Some(file), Some(_)) => survey(file, &expected).map(|survey| expected.survey = survey),
             (Some(_) | None, _) => Ok(()),
         };
         let source: Box<dyn Read + Send> = match file {
@@ -123,7 +129,11 @@ pub(crate) async fn begin(
         match checked.and_then(|()| Payloads::open(source, &expected)) {
             Ok(payloads) => {
                 // The receiver is gone if the command has already ended.
-                let _ = opened.send(Ok((payloads.description().to_owned(), payloads.counts_values())));
+                let _ = opened.send(Ok((
+                    payloads.description().to_owned(),
+                    payloads.counts_values(),
+                    expected.survey,
+                )));
                 read(payloads, &selection, batch_max, &batches).await;
             }
             Err(unreadable) => {
@@ -131,9 +141,10 @@ pub(crate) async fn begin(
             }
         }
     });
-    let (format, counts_values) = was_opened.await.map_err(|_| reader_exited())??;
+    let (format, counts_values, survey) = was_opened.await.map_err(|_| reader_exited())??;
     Ok(Reading {
         batches: receiver,
+        survey,
         format,
         counts_values,
         bytes_total,
@@ -141,12 +152,12 @@ pub(crate) async fn begin(
     })
 }
 
-/// Validates the first `CHECKED_BYTES` of the file, and then rewinds it.
-fn check(mut file: &File, expected: &ReadOptions) -> Result<(), Unreadable> {
-    let mut payloads = Payloads::open(Box::new(file.try_clone()?), expected)?;
-    while payloads.text_bytes() < CHECKED_BYTES && payloads.next_payload()?.is_some() {}
-    file.seek(SeekFrom::Start(0))?;
-    Ok(())
+/// Makes the first pass over the file, and then rewinds it.
+fn survey(mut file: &File, expected: &ReadOptions) -> Result<Survey, Unreadable> {
+    let start = file.stream_position()?;
+    let survey = Payloads::open(Box::new(file.try_clone()?), expected)?.survey()?;
+    file.seek(SeekFrom::Start(start))?;
+    Ok(survey)
 }
 
 async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, to: &mpsc::Sender<Batch>) {
@@ -200,6 +211,7 @@ mod tests {
         let mut reading = Reading {
             batches,
             format: String::new(),
+            survey: Survey::default(),
             counts_values: false,
             bytes_total: None,
             bytes: Arc::default(),

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use super::super::export::line::{self, Line};
 use crate::cli::exit::CliError;
 use crate::cli::output;
-use crate::commands::data::payloads::{self, Format, InvalidPayload, Payloads, ReadOptions, Unreadable};
+use crate::commands::data::payloads::{self, Format, InvalidPayload, Payloads, ReadOptions, Survey, Unreadable};
 
 /// The maximum size of a line without `--key`. An export can have a document twice, once of them with escapes.
 const LINE_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
@@ -30,6 +30,7 @@ pub(crate) struct InputFile<'a> {
     key_field: Option<&'a str>,
     /// Whether the rows that the file lacks are deleted.
     prunes: bool,
+    options: ReadOptions,
 }
 
 /// One pass over a file.
@@ -75,7 +76,18 @@ impl<'a> InputFile<'a> {
             bytes,
             key_field,
             prunes,
+            options: ReadOptions::default(),
         })
+    }
+
+    /// Adopts the user's options, and infers the types of a table's columns.
+    pub fn survey(&mut self, options: ReadOptions) -> Result<Survey, CliError> {
+        self.options = options;
+        let payloads = self.lines()?.payloads;
+        if payloads.is_table() {
+            self.options.survey = payloads.survey().map_err(|error| self.unreadable(error))?;
+        }
+        Ok(self.options.survey.clone())
     }
 
     pub fn name(&self) -> &str {
@@ -86,11 +98,12 @@ impl<'a> InputFile<'a> {
     pub fn lines(&self) -> Result<Lines<'_>, CliError> {
         let open = |format: Option<Format>| {
             let options = ReadOptions {
-                format,
+                format: self.options.format.or(format),
+                key: Some(self.key_field.unwrap_or("key").to_owned()),
                 verbatim_bytes_max: self.key_field.is_none().then_some(LINE_BYTES_MAX),
                 accepts_ambiguous_numbers: true,
                 is_table_likely: self.key_field.is_some(),
-                ..ReadOptions::default()
+                ..self.options.clone()
             };
             let mut file = self.file.try_clone()?;
             file.rewind()?;
@@ -145,7 +158,7 @@ impl Lines<'_> {
             };
             let parsed = match (payload.content, self.file.key_field) {
                 (Err(InvalidPayload::Skipped(_)), _) => continue,
-                // Only unnamed columns have a value.
+                // The row has only its number.
                 (Ok(content), _) if content == b"{}" && self.is_table() => continue,
                 (Ok(content), Some(field)) => keyed_document(content, field),
                 (Ok(content), None) => self.parse_line(content, payload.position),

@@ -6,6 +6,7 @@ use super::super::StartArguments;
 use super::Source;
 use crate::cli::exit::CliError;
 use crate::cli::home;
+use crate::commands::data::payloads::FileFlags;
 
 /// Flags of `migrate start` that apply only to a file or etcd.
 #[derive(Debug, clap::Args)]
@@ -13,6 +14,8 @@ pub struct ImportFlags {
     /// After the whole file or etcd prefix has been read, delete the rows of the imported tables that it lacks
     #[arg(long, conflicts_with = "as_command")]
     pub prune: bool,
+    #[command(flatten)]
+    pub file: FileFlags,
     /// Name of the etcd user; alternatively, set SEACHANGE_ETCD_USER
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub etcd_user: Option<String>,
@@ -36,6 +39,11 @@ impl ImportFlags {
         let is_etcd = matches!(source, Some(Source::Etcd { .. }));
         let etcd = (is_etcd, "etcd");
         let flags = [
+            (
+                "a flag that describes a file",
+                self.file != FileFlags::default(),
+                (matches!(source, Some(Source::File(_))), "a file"),
+            ),
             ("--prune", self.prune, (source.is_some(), "a file or etcd")),
             ("--etcd-user", self.etcd_user.is_some(), etcd),
             ("--etcd-password-file", self.etcd_password_file.is_some(), etcd),

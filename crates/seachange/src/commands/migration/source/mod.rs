@@ -1,6 +1,5 @@
 //! Imports rows from a file or from etcd. The CLI reads the rows, and uploads them to a migration in batches.
 
-mod columns;
 mod etcd;
 pub(crate) mod file;
 mod flags;
@@ -30,6 +29,9 @@ use super::export::line::Line;
 use super::remote::Remote;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::commands::data::dry_run::DryRun;
+use crate::commands::data::payloads::ReadOptions;
+use crate::commands::documents::api::print_warnings;
 
 /// The prefix of an etcd address.
 const ETCD: &str = "etcd://";
@@ -88,8 +90,25 @@ async fn import_file(
     admin: &Admin,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let file = InputFile::open(path, arguments.key.as_deref(), arguments.import.prune)?;
-    let selection = Selection::of(&file, arguments)?;
+    let mut file = InputFile::open(path, arguments.key.as_deref(), arguments.import.prune)?;
+    let survey = file.survey(ReadOptions {
+        hints: target::types(admin, arguments).await?,
+        ..arguments.import.file.options()
+    })?;
+    survey
+        .describe()
+        .filter(|_| !arguments.cluster.json)
+        .into_iter()
+        .for_each(output::progress);
+    let mut found = DryRun::new(&survey);
+    let selection = Selection::of(&file, arguments, &mut found)?;
+    if arguments.kafka.dry_run {
+        if !target::has_collections(arguments) {
+            Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
+        }
+        return found.conclude(&arguments.cluster);
+    }
+    print_warnings(&found.warnings);
     let target = Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
     let pruner = Pruner::prepare(&target, selection.rules()).await?;
     let stop = StopSignal::listen()?;

@@ -9,7 +9,8 @@ use machine::limits::KEY_BYTES_MAX;
 use super::super::StartArguments;
 use super::super::export::documents::{self, CHUNKS, HISTORY};
 use super::super::export::line::{Line, quoted};
-use super::columns::Columns;
+use crate::commands::data::dry_run::DryRun;
+
 use super::file::InputFile;
 use super::target::has_collections;
 use crate::cli::exit::CliError;
@@ -37,7 +38,6 @@ struct Contents {
     /// For each table, the position of each key.
     keys: BTreeMap<String, BTreeMap<Bytes, u64>>,
     rules: BTreeMap<String, CollectionRules>,
-    columns: Columns,
     /// For each collection, the files that it refers to.
     uploads: BTreeMap<String, BTreeSet<String>>,
     /// For each table, the number of repeated keys and a description of the first one.
@@ -45,7 +45,7 @@ struct Contents {
 }
 
 impl Contents {
-    fn read(file: &InputFile<'_>, arguments: &StartArguments) -> Result<Contents, CliError> {
+    fn read(file: &InputFile<'_>, arguments: &StartArguments, found: &mut DryRun) -> Result<Contents, CliError> {
         let (mut contents, mut lines) = (Contents::default(), file.lines()?);
         while let Some((position, line)) = lines.next_line()? {
             let (table, row) = match line {
@@ -68,9 +68,7 @@ impl Contents {
                     format!("A key must have 1 to {KEY_BYTES_MAX} bytes."),
                 ));
             }
-            if let Some(document) = row.document.as_deref().filter(|_| lines.is_table()) {
-                contents.columns.add(position, document);
-            }
+            found.add(row.document.as_ref().unwrap_or(&row.key));
             if has_collections(arguments) {
                 contents.add_file_of(&table, &row);
             }
@@ -83,9 +81,7 @@ impl Contents {
                 contents.duplicates.entry(table).or_insert_with(describe).0 += 1;
             }
         }
-        for warning in lines.warnings() {
-            output::progress(format!("warning: {warning}"));
-        }
+        found.warnings.extend(lines.warnings());
         Ok(contents)
     }
 
@@ -128,12 +124,12 @@ impl Contents {
         })
     }
 
-    fn warn_of_duplicates(&self, only: Option<&OneTable>) {
+    fn warn_of_duplicates(&self, only: Option<&OneTable>, found: &mut DryRun) {
         let tables = self.duplicates.iter();
         for (table, (count, first)) in tables.filter(|(table, _)| only.is_none_or(|only| only.from == **table)) {
             let (table, count) = (output::one_line(table), output::grouped(*count));
-            output::progress(format!(
-                "warning: the file has the key {first} (repeated keys in {table}: {count}); the rows are imported in \
+            found.warnings.push(format!(
+                "the file has the key {first} (repeated keys in {table}: {count}); the rows are imported in \
                  order, so the last one with each key remains"
             ));
         }
@@ -142,17 +138,15 @@ impl Contents {
 
 impl Selection {
     /// Reads the whole file. Fails if any line is invalid.
-    pub fn of(file: &InputFile<'_>, arguments: &StartArguments) -> Result<Selection, CliError> {
-        let mut contents = Contents::read(file, arguments)?;
-        for warning in contents.columns.warnings(arguments.key.as_deref()) {
-            output::progress(warning);
-        }
+    pub fn of(file: &InputFile<'_>, arguments: &StartArguments, found: &mut DryRun) -> Result<Selection, CliError> {
+        let mut contents = Contents::read(file, arguments, found)?;
+
         if contents.keys.is_empty() && arguments.import.prune {
             let what = format!("{} has no rows, so --prune would delete every row", file.name());
             return Err(CliError::failed(what, "Check the program that wrote the file."));
         }
         let Some(to) = arguments.tables.first() else {
-            contents.warn_of_duplicates(None);
+            contents.warn_of_duplicates(None, found);
             return Ok(Selection {
                 only: None,
                 tables: contents.keys.into_keys().collect(),
@@ -161,7 +155,7 @@ impl Selection {
         };
         let is_collection = has_collections(arguments) && !documents::is_internal(to);
         let only = contents.choose(to, is_collection)?;
-        contents.warn_of_duplicates(Some(&only));
+        contents.warn_of_duplicates(Some(&only), found);
         let internal = contents.keys.into_keys();
         let internal = internal.filter(|table| is_collection && documents::is_internal(table));
         let rules = contents.rules.remove(&only.from).map(|rules| (to.clone(), rules));

@@ -14,6 +14,8 @@ use super::super::export::reader::TableReader;
 use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::commands::apps::active_version;
+use crate::commands::data::payloads::Types;
 
 /// The interval at which an unfinished change of a collection is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -125,4 +127,35 @@ async fn put_collection(
             }
         }
     }
+}
+
+/// Returns the field types of the command or table that receives the file's rows unchanged.
+pub(super) async fn types(admin: &Admin, arguments: &StartArguments) -> Result<Types, client::Error> {
+    if arguments.key.is_none()
+        || arguments.transform.is_some()
+        || arguments.import.file.ignore_schema
+        || has_collections(arguments)
+    {
+        return Ok(Types::default());
+    }
+    let app = admin.app(&arguments.app).await?;
+    let Some(version) = active_version(&app) else {
+        return Ok(Types::default());
+    };
+    let manifest = admin.manifest(version).await?;
+    let schema = match &arguments.as_command {
+        Some(name) => manifest
+            .commands
+            .iter()
+            .filter(|it| it.name == *name)
+            .flat_map(|it| &it.schemas)
+            .find(|it| it.version == 1)
+            .map(|it| &it.schema),
+        None => manifest
+            .tables
+            .iter()
+            .find(|it| arguments.tables.contains(&it.name))
+            .and_then(|it| it.schema.as_ref()),
+    };
+    Ok(schema.map_or_else(Types::default, Types::of_schema))
 }

@@ -1,0 +1,204 @@
+//! The type of a CSV or TSV column. In order of precedence, it comes from `--type`, the title, `--text`, the schema, or a first pass.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::ReadOptions;
+use super::cell::{Kinds, excerpt};
+use super::documents::ColumnType;
+
+/// A type that the user has specified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Override {
+    Text,
+    Integer,
+    Number,
+    Boolean,
+    Json,
+    Mixed,
+    Skip,
+}
+
+/// The findings of a first pass over a table.
+#[derive(Debug, Clone, Default)]
+pub struct Survey {
+    /// The fields in which a number has a leading zero.
+    pub(super) codes: BTreeSet<String>,
+    /// Whether an unnamed first column does more than count the rows.
+    pub(super) has_row_names: bool,
+    /// The name of each field's type, in the order of the columns.
+    pub types: Vec<(String, String)>,
+}
+
+impl Survey {
+    /// Returns a line with the types, or `None` if the file has no columns.
+    pub fn describe(&self) -> Option<String> {
+        let types: Vec<_> = self
+            .types
+            .iter()
+            .map(|(field, name)| format!("{field} ({name})"))
+            .collect();
+        (!types.is_empty()).then(|| format!("column types: {}", crate::cli::output::one_line(&types.join(", "))))
+    }
+}
+
+pub(super) struct Column {
+    /// The text in the header.
+    pub title: String,
+    pub field: String,
+    /// The field as a JSON string.
+    pub quoted: String,
+    pub kinds: Kinds,
+    /// Whether each cell is a JSON value, in which case `kinds` does not apply.
+    pub is_json: bool,
+    pub specified: Option<Override>,
+    /// Whether the user has chosen the type, so that the schema's does not apply.
+    pub is_exempt: bool,
+    /// Whether a key is stored as text. It keeps the spelling that it has as a number, so that it identifies the same row.
+    is_text_key: bool,
+    /// Whether the column has the ids of documents, which cannot be numbers with an exponent.
+    is_id: bool,
+    /// Whether a leading zero would make the column text.
+    is_inferred: bool,
+    has_leading_zero: bool,
+    /// For each type among the values, their number and a description of the first.
+    seen: BTreeMap<&'static str, (u64, String)>,
+}
+
+impl Column {
+    /// `is_export` says that the file's writer has relied on the appearance of each cell.
+    pub fn new(title: String, field: String, options: &ReadOptions, is_export: bool) -> Column {
+        let specified = options.overrides.get(&title).or(options.overrides.get(&field)).copied();
+        let (declared, is_listed) = (
+            options.types.declared(&title).1,
+            options.text.contains(&title) || options.text.contains(&field),
+        );
+        let (text, untyped, is_key) = (
+            Kinds::TEXT.omitted_if_empty(),
+            Kinds::default(),
+            options.key.as_ref() == Some(&field),
+        );
+        let chosen = match specified {
+            Some(Override::Text) => text,
+            Some(Override::Integer) => Kinds::of(&json!({"type": "integer"})),
+            Some(Override::Number) => Kinds::of(&json!({"type": "number"})),
+            Some(Override::Boolean) => Kinds::of(&json!({"type": "boolean"})),
+            Some(Override::Json | Override::Mixed | Override::Skip) => untyped,
+            None if declared == ColumnType::Text => text,
+            None if is_listed => Kinds::TEXT,
+            None => options.types.of_field(&field),
+        };
+        let is_json = specified.map_or(declared == ColumnType::Json, |it| it == Override::Json);
+        let (is_open, hinted) = (
+            chosen == untyped && specified.is_none() && !is_json,
+            options.hints.of_field(&field),
+        );
+        let is_inferred = is_open && hinted == untyped && !is_export;
+        let found = if is_inferred && options.survey.codes.contains(&field) {
+            text
+        } else {
+            hinted
+        };
+        Column {
+            title,
+            quoted: Value::from(field.as_str()).to_string(),
+            field,
+            kinds: if is_open && !is_key { found } else { chosen },
+            is_json,
+            specified,
+            is_exempt: is_listed || specified.is_some(),
+            is_text_key: is_open && is_key && found.text,
+            is_id: is_open && is_key && options.types.is_collection(),
+            is_inferred,
+            has_leading_zero: false,
+            seen: BTreeMap::new(),
+        }
+    }
+
+    /// Checks and records the JSON value of a cell, and returns its final form.
+    pub fn accept(&mut self, mut value: String, cell: &str, line: u64) -> Result<String, String> {
+        if !value.starts_with('"') && (self.is_text_key || self.is_id && value.contains(['e', 'E'])) {
+            value = Value::from(value).to_string();
+        }
+        let name = match value.as_bytes() {
+            _ if self.is_json => "json",
+            [b'"', ..] => "text",
+            [b't' | b'f', ..] => "boolean",
+            [b'-' | b'0'..=b'9', ..] => "number",
+            _ => "json",
+        };
+        let fits = match self.specified {
+            Some(Override::Integer) => name == "number" && !value.contains(['.', 'e', 'E']),
+            Some(Override::Number | Override::Boolean) => name != "text",
+            Some(Override::Text | Override::Json | Override::Mixed | Override::Skip) | None => true,
+        };
+        if !fits {
+            return Err(format!(
+                "column {:?}: {} does not have the type that --type specifies",
+                self.field,
+                excerpt(cell)
+            ));
+        }
+        self.has_leading_zero |= matches!(cell.trim().as_bytes(), [b'0', b'0'..=b'9', rest @ ..] if rest.iter().all(|it| it.is_ascii_digit() || b".-".contains(it)));
+        self.seen
+            .entry(name)
+            .or_insert_with(|| (0, format!("{} on line {line}", excerpt(cell))))
+            .0 += 1;
+        Ok(value)
+    }
+
+    pub fn is_used(&self) -> bool {
+        !self.seen.is_empty()
+    }
+
+    pub fn add_to(&self, survey: &mut Survey) {
+        let is_code = self.is_inferred && self.has_leading_zero;
+        survey.codes.extend(is_code.then(|| self.field.clone()));
+        let name = match Vec::from_iter(self.seen.keys().copied()).join(" and ") {
+            _ if self.specified == Some(Override::Skip) => "skipped".to_owned(),
+            _ if is_code => "text".to_owned(),
+            _ if !self.is_used() && self.title.is_empty() => return,
+            _ if !self.is_used() => "empty".to_owned(),
+            names => names,
+        };
+        survey.types.push((self.field.clone(), name));
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let field = &self.field;
+        let is_mixed = self.seen.len() > 1 && self.specified.is_none() && !self.is_exempt;
+        let mixed = is_mixed.then(|| {
+            let types: Vec<_> = self
+                .seen
+                .iter()
+                .map(|(name, (count, first))| format!("{name} ({count}, such as {first})"))
+                .collect();
+            format!(
+                "column {field:?} mixes {}. Correct the cells, or choose one type with --type",
+                types.join(" and ")
+            )
+        });
+        let unnamed = self.seen.values().next().filter(|_| self.title.is_empty() && !self.is_exempt).map(|(_, first)| format!("a column has no name, so its cells are stored as {field:?}, such as {first}. To omit it, add --type {field}=skip"));
+        mixed.into_iter().chain(unnamed)
+    }
+}
+
+/// Recognizes a column that numbers the rows from 0 or 1, as pandas and R write it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowNumbers {
+    Start,
+    After(u64),
+    Absent,
+}
+
+impl RowNumbers {
+    pub fn after(self, cell: &str) -> RowNumbers {
+        match (self, cell.parse::<u64>().ok().filter(|it| it.to_string() == cell)) {
+            _ if cell.is_empty() => self,
+            (RowNumbers::Start, Some(first @ (0 | 1))) => RowNumbers::After(first),
+            (RowNumbers::After(last), Some(next)) if next == last + 1 => RowNumbers::After(next),
+            _ => RowNumbers::Absent,
+        }
+    }
+}
