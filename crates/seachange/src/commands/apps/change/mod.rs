@@ -2,6 +2,7 @@
 
 mod losses;
 mod preview;
+mod selector;
 mod splits;
 
 use client::Admin;
@@ -11,7 +12,9 @@ use client::wire::{
 };
 use environment::Environment;
 
+pub(crate) use self::preview::finalization_findings;
 pub(super) use self::preview::report_discards;
+use self::selector::Selector;
 use super::change_progress::{OutputMode, Watch};
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
@@ -65,9 +68,8 @@ pub struct ListArguments {
 /// Flags of `change show` and `change watch`.
 #[derive(Debug, clap::Args)]
 pub struct ShowArguments {
-    /// The change's id
-    #[arg(value_parser = change_id)]
-    pub change: u64,
+    /// The change's id, or the name of an application for its current change
+    pub change: Selector,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -75,9 +77,8 @@ pub struct ShowArguments {
 /// Flags of `change proceed-without`.
 #[derive(Debug, clap::Args)]
 pub struct WithoutArguments {
-    /// The change's id
-    #[arg(value_parser = change_id)]
-    pub change: u64,
+    /// The change's id, or the name of an application for its current change
+    pub change: Selector,
     /// Names of the voters
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
@@ -88,9 +89,8 @@ pub struct WithoutArguments {
 /// Flags of `change approve`, `revert`, `finalize`, `confirm` and `abort`.
 #[derive(Debug, clap::Args)]
 pub struct StepArguments {
-    /// The change's id
-    #[arg(value_parser = change_id)]
-    pub change: u64,
+    /// The change's id, or the name of an application for its current change
+    pub change: Selector,
     /// Reason to record in the change's history
     #[arg(long)]
     pub reason: Option<String>,
@@ -106,11 +106,6 @@ pub struct DryRunArguments {
     pub dry_run: bool,
     #[command(flatten)]
     pub step: StepArguments,
-}
-
-fn change_id(provided: &str) -> Result<u64, &'static str> {
-    let not_a_number = "a change id is a number; seachange change list shows the ids";
-    provided.parse().map_err(|_| not_a_number)
 }
 
 impl Command {
@@ -150,7 +145,9 @@ enum Step {
 async fn proceed_without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
     let WithoutArguments { change, nodes, cluster } = arguments;
     let names = nodes.join(" and ");
-    let result = cluster.admin(&environment)?.proceed_without(change, nodes).await?;
+    let admin = cluster.admin(&environment)?;
+    let change = change.open(&admin).await?;
+    let result = admin.proceed_without(change, nodes).await?;
     cluster.print(&result, format!("change {change} proceeds without {names}"))
 }
 
@@ -213,9 +210,10 @@ fn versions(change: &ChangeRecord) -> String {
 
 async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    let change = match admin.change(arguments.change).await {
+    let id = arguments.change.latest(&admin).await?;
+    let change = match admin.change(id).await {
         Err(error) if error.code() == Code::UnknownChange => {
-            return match other(&admin, arguments.change).await? {
+            return match other(&admin, id).await? {
                 Some(change) => show_other(&admin, &change, arguments.cluster.json).await,
                 None => Err(error.into()),
             };
@@ -351,12 +349,13 @@ pub(crate) fn describe_rehearsal(rehearsal: &RehearsalRecord) -> Vec<String> {
 
 async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    let change = other(&admin, arguments.change).await?;
+    let id = arguments.change.latest(&admin).await?;
+    let change = other(&admin, id).await?;
     if let Some(change) = change.filter(|change| change.kind != "application") {
         return show_other(&admin, &change, arguments.cluster.json).await;
     }
     let change = Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
-        .until(&admin, arguments.change, |change| change.stage.is_final())
+        .until(&admin, id, |change| change.stage.is_final())
         .await?;
     report_discards(&admin, &change, arguments.cluster.json, &environment).await
 }
@@ -397,7 +396,11 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
 
 async fn step(arguments: StepArguments, step: Step, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    let (change, reason) = (arguments.change, arguments.reason);
+    let change = match step {
+        Step::Revert | Step::Confirm => arguments.change.switched(&admin).await?,
+        Step::Approve | Step::Abort => arguments.change.open(&admin).await?,
+    };
+    let reason = arguments.reason;
     let (result, done) = match step {
         Step::Approve => (admin.approve(change, reason).await?, "approved"),
         Step::Revert => (revert(&admin, change, reason).await?, "reverted"),

@@ -133,6 +133,7 @@ pub(super) async fn finalize(arguments: StepArguments, environment: Environment)
         cluster,
     } = arguments;
     let admin = cluster.admin(&environment)?;
+    let change = change.switched(&admin).await?;
     let mut report = Report::default();
     let scan = async {
         let deadline = admin.change(change).await?.confirm_by_ms;
@@ -161,9 +162,24 @@ pub(super) async fn finalize(arguments: StepArguments, environment: Environment)
     cluster.print(&json, output::joined(&lines))
 }
 
+/// Returns the values that finalizing a change would discard, and its warnings.
+pub(crate) async fn finalization_findings(admin: &Admin, change: u64) -> Result<(Vec<String>, Vec<String>), CliError> {
+    let mut report = Report::default();
+    report.scan(admin, change, u64::MAX).await.map_err(dry_run_error)?;
+    let lossy = report
+        .tables
+        .iter()
+        .filter(|table| has_losses(table) || !table.is_complete);
+    Ok((
+        lossy.flat_map(|table| describe(table, "values to discard")).collect(),
+        report.warnings,
+    ))
+}
+
 pub(super) async fn dry_run_finalize(arguments: StepArguments, environment: Environment) -> anyhow::Result<()> {
     let StepArguments { change, cluster, .. } = arguments;
     let admin = cluster.admin(&environment)?;
+    let change = change.switched(&admin).await?;
     let mut report = Report::default();
     report.scan(&admin, change, u64::MAX).await.map_err(dry_run_error)?;
     let mut lines = vec![format!("finalizing change {change} would make it permanent")];
@@ -188,6 +204,7 @@ pub(super) async fn dry_run_finalize(arguments: StepArguments, environment: Envi
 pub(super) async fn dry_run_revert(arguments: StepArguments, environment: Environment) -> anyhow::Result<()> {
     let StepArguments { change, cluster, .. } = arguments;
     let admin = cluster.admin(&environment)?;
+    let change = change.switched(&admin).await?;
     let preview = admin.preview_revert(change).await.map_err(dry_run_error)?;
     let (app, version) = (&preview.application, preview.version);
     let mut lines = vec![format!(
