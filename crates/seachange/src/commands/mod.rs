@@ -16,6 +16,7 @@ pub mod kafka;
 mod man_pages;
 pub mod members;
 pub mod migration;
+mod project;
 pub mod security;
 pub mod serve;
 pub mod storage;
@@ -150,6 +151,10 @@ pub enum Command {
     /// Show and control cluster changes, such as upgrades
     #[command(subcommand, after_help = "Example:\n  seachange change list")]
     Change(change::Command),
+    /// Show how the cluster differs from a project file
+    Diff(project::DiffArguments),
+    /// Make the cluster match a project file
+    Apply(project::ApplyArguments),
     /// Show, retry, cancel and pause the calls from applications to other systems
     #[command(subcommand, after_help = "Example:\n  seachange call list")]
     Call(calls::Command),
@@ -263,6 +268,8 @@ impl Arguments {
             Command::Consumer(command) => command.run(environment).await,
             Command::App(command) => command.run(environment).await,
             Command::Change(command) => command.run(environment).await,
+            Command::Diff(arguments) => arguments.run(environment).await,
+            Command::Apply(arguments) => arguments.run(environment).await,
             Command::Call(command) => command.run(environment).await,
             Command::Entry(command) => command.run(environment).await,
             Command::Level(command) => command.run(environment).await,

@@ -7,7 +7,7 @@ use client::wire::{AppManifest, ApplicationInfo, ChangeRecord, CodeSource};
 use super::package::{Package, PackagedCode};
 
 /// The state of a version that was already submitted.
-pub(super) enum AlreadyDeployed {
+pub(crate) enum AlreadyDeployed {
     /// The version is active. Contains the change that activated it, if that can still be reverted.
     Active(Option<Box<ChangeRecord>>),
     /// This change is deploying the version.
@@ -16,7 +16,7 @@ pub(super) enum AlreadyDeployed {
 
 /// Looks for a version that is identical to the package. Returns `None` if the cluster does not have it, or has retired
 /// it.
-pub(super) async fn find(
+pub(crate) async fn find(
     admin: &Admin,
     app: &ApplicationInfo,
     package: &Package,

@@ -25,12 +25,23 @@ pub async fn run(
     flags: &ClusterFlags,
     environment: &Environment,
 ) -> anyhow::Result<()> {
+    let report = preview(admin, package, options, environment).await?;
+    flags.print(&report, describe(&report))?;
+    conclude(&report)
+}
+
+/// Returns the results of [`run`].
+pub async fn preview(
+    admin: &Admin,
+    package: &Package,
+    options: &PlanOptions,
+    environment: &Environment,
+) -> anyhow::Result<PlanPreview> {
     let mut report = check_plan(admin, package, options).await?;
     for check in check_members(admin, package, environment).await? {
         report.add(check);
     }
-    flags.print(&report, describe(&report))?;
-    conclude(&report)
+    Ok(report)
 }
 
 /// Runs a dry run, and rejects the plan if a check refuses it. Such a plan could not complete, and would block every

@@ -1,22 +1,22 @@
 //! `seachange app`: creates, installs, upgrades and shows applications.
 
-mod already_deployed;
+pub(super) mod already_deployed;
 mod build;
 pub mod change;
 pub mod change_progress;
 mod clients;
 mod convert;
 mod dev;
-mod dry_run;
+pub(super) mod dry_run;
 mod install;
 mod manifest_file;
 mod new;
 pub mod package;
 mod project;
-mod rehearsal;
+pub(super) mod rehearsal;
 mod remainders;
 mod remove;
-mod repeated;
+pub(super) mod repeated;
 mod sdk_sources;
 mod show;
 mod test;

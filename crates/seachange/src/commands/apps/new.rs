@@ -141,7 +141,15 @@ fn skeleton(language: Language, name: &str, sdk: &Path) -> Vec<(&'static str, St
             .replace("{{crate}}", &name.replace('-', "_"))
             .replace("{{sdk}}", &quoted_sdk)
     };
-    files.iter().map(|(path, text)| (*path, fill(text))).collect()
+    let project = (
+        crate::commands::project::FILE_NAME,
+        include_str!("../../../templates/project.toml"),
+    );
+    files
+        .iter()
+        .chain([&project])
+        .map(|(path, text)| (*path, fill(text)))
+        .collect()
 }
 
 #[cfg(test)]

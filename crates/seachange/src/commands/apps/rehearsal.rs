@@ -31,11 +31,11 @@ impl RehearsalFlags {
 }
 
 /// Validates an `--expect-difference` value locally, before any request is sent.
-fn parse_difference(text: &str) -> Result<String, machine::ParseExpectedError> {
+pub fn parse_difference(text: &str) -> Result<String, machine::ParseExpectedError> {
     text.parse::<Expected>().map(|_| text.to_owned())
 }
 
-fn parse(text: &str) -> Result<RehearsalRequest, String> {
+pub fn parse(text: &str) -> Result<RehearsalRequest, String> {
     let mut request = RehearsalRequest::default();
     let once = |before: Option<u64>, what: &str| match before {
         Some(_) => Err(format!("{what} is given twice: remove one of the values")),

@@ -10,7 +10,7 @@ use crate::cli::exit::{CliError, Exit};
 const DEADLINE_TOLERANCE_MS: u128 = 2000;
 
 /// Fails if the change lacks a requested option. Options that only omit a check are satisfied after the switch.
-pub(super) async fn require_options(admin: &Admin, change: &ChangeRecord, options: &PlanOptions) -> anyhow::Result<()> {
+pub(crate) async fn require_options(admin: &Admin, change: &ChangeRecord, options: &PlanOptions) -> anyhow::Result<()> {
     let is_switched = match change.stage {
         Stage::Preparing | Stage::Ready => false,
         Stage::Switched => true,

@@ -54,7 +54,7 @@ impl Command {
 }
 
 /// Returns the canonical name of a setting. Also accepts its alias, and underscores as in the configuration file.
-fn canonical_name(name: &str) -> Result<&'static str, CliError> {
+pub(crate) fn canonical_name(name: &str) -> Result<&'static str, CliError> {
     let setting = Setting::named(&name.replace('_', "-"));
     setting.map(Setting::name).ok_or_else(|| {
         let names = Setting::ALL.map(Setting::name).join(", ");
@@ -66,7 +66,7 @@ fn canonical_name(name: &str) -> Result<&'static str, CliError> {
 }
 
 /// Parses a value in the unit that ends the setting's name, like the flag of the same name.
-fn parse_value(name: &str, value: &str) -> Result<u64, CliError> {
+pub(crate) fn parse_value(name: &str, value: &str) -> Result<u64, CliError> {
     let parsed = match name.rsplit('-').next() {
         Some("bytes") => quantity::bytes(value),
         Some("hours") => quantity::hours(value),

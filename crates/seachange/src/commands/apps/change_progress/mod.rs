@@ -146,7 +146,9 @@ impl Watch {
                     self.show_blockers(&now)?;
                     // A rehearsal can make progress without the cluster sending a new change record, so keep polling.
                     let is_rehearsing = now.rehearsal.is_some() && now.switch_index.is_none();
-                    if is_polling || (self.output_mode == OutputMode::Lines && is_rehearsing) {
+                    if is_polling
+                        || ((self.output_mode == OutputMode::Lines || self.give_up_when_stuck) && is_rehearsing)
+                    {
                         continue 'records;
                     }
                     records.next().await.map_err(|error| self.stopped(change, error))?

@@ -1,0 +1,181 @@
+//! The applications of a project, and their rollout.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::wire::{ApplicationInfo, ChangeRecord, Code, RehearsalRequest, Stage, Verdict};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+
+use super::Target;
+use super::difference::Difference;
+use super::file::text_of;
+use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
+use crate::commands::apps::change::finalization_findings;
+use crate::commands::apps::change_progress::{OutputMode, Watch};
+use crate::commands::apps::package::{Package, PlanOptions};
+use crate::commands::apps::{dry_run, rehearsal, repeated};
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Declaration {
+    path: PathBuf,
+    native: bool,
+    #[serde(deserialize_with = "rehearsal")]
+    rehearse: Option<RehearsalRequest>,
+    expect_differences: Vec<String>,
+    #[serde(deserialize_with = "duration")]
+    confirm_within: Option<Duration>,
+    refusals_max: Option<u64>,
+    verify_data: bool,
+    #[serde(deserialize_with = "duration")]
+    finalize_previous_after: Option<Duration>,
+}
+
+fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    humantime::parse_duration(&String::deserialize(from)?)
+        .map(Some)
+        .map_err(Error::custom)
+}
+
+fn rehearsal<'de, D: Deserializer<'de>>(from: D) -> Result<Option<RehearsalRequest>, D::Error> {
+    rehearsal::parse(&text_of(&toml::Value::deserialize(from)?))
+        .map(Some)
+        .map_err(Error::custom)
+}
+
+pub(super) async fn compare<'a>(
+    name: &'a str,
+    declared: &Declaration,
+    directory: &Path,
+    target: &'a Target<'a>,
+) -> anyhow::Result<Option<Difference<'a>>> {
+    let (admin, package) = (
+        &target.admin,
+        Package::read(&directory.join(&declared.path), declared.native)?,
+    );
+    let app = match admin.app(name).await {
+        Err(error) if error.code() == Code::UnknownApplication => None,
+        found => Some(found?),
+    };
+    let (active, version) = (app.as_ref().and_then(|it| it.in_force), package.manifest.version);
+    let mut difference = Difference::new("application", name, active.is_some());
+    if package.manifest.application != name {
+        return Ok(difference.blocked(format!("its path has the application {}", package.manifest.application)));
+    }
+    difference
+        .details
+        .push(active.map_or(format!("install version {version}"), |it| {
+            format!("upgrade from version {it} to {version}")
+        }));
+    let (options, mut previous) = (active.map(|_| declared.options()).unwrap_or_default(), None);
+    if let Some(app) = &app {
+        match already_deployed::find(admin, app, &package).await? {
+Some(AlreadyDeployed::Active(_)) => return Ok(None),
+Some(AlreadyDeployed::InProgress(change)) => {
+difference.details.push(format!("wait for change {}, which is in progress", change.id));
+difference.blockers.extend(repeated::require_options(admin, &change, &options).await.err().map(|it| it.to_string().replace("\n ", ".")));
+return Ok(difference.with_work(async move { repeated::require_options(admin, &wait(change.id, target).await?, &options).await }));
+}
+None if was_reverted(app, version) => return Ok(difference.blocked(format!("version {version} was reverted, and is not deployed again. Release a fix with a higher version, or use `seachange app upgrade`"))),
+None => previous = app.reversible,
+}
+    }
+    for check in dry_run::preview(admin, &package, &options, target.environment)
+        .await?
+        .checks
+    {
+        match check.verdict {
+            Verdict::Refused if previous.is_none() || check.name != "no_other_change" => {
+                difference.blockers.push(check.what)
+            }
+            Verdict::Warning => difference.warnings.push(check.what),
+            Verdict::Refused | Verdict::Met | Verdict::Pending => {}
+        }
+    }
+    if let Some(id) = previous.filter(|_| difference.blockers.is_empty()) {
+        declared
+            .check_finalization(&admin.change(id).await?, &mut difference, target)
+            .await?;
+    }
+    Ok(difference.with_work(async move {
+        if let Some(id) = previous {
+            admin.finalize(id, None).await?;
+            dry_run::require(admin, &package, &options, target.environment).await?;
+        }
+        wait(package.plan(admin, &options).await?, target).await.map(drop)
+    }))
+}
+
+/// Only a revert makes a lower version active again.
+fn was_reverted(app: &ApplicationInfo, version: u32) -> bool {
+    app.in_force.is_some_and(|active| active < version) && app.history.iter().any(|it| it.version == version)
+}
+
+async fn wait(change: u64, target: &Target<'_>) -> anyhow::Result<ChangeRecord> {
+    let watch = Watch::new(
+        if target.flags.json {
+            OutputMode::Nothing
+        } else {
+            OutputMode::Lines
+        },
+        target.environment,
+    );
+    watch
+        .of_planned()
+        .give_up_when_stuck()
+        .until(&target.admin, change, |it| {
+            matches!(it.stage, Stage::Switched | Stage::Finalized)
+        })
+        .await
+}
+
+impl Declaration {
+    fn options(&self) -> PlanOptions {
+        PlanOptions {
+            rehearse: self.rehearse.clone().map(|it| RehearsalRequest {
+                expected: self.expect_differences.clone(),
+                ..it
+            }),
+            confirm_within: self.confirm_within,
+            refusals_max: self.refusals_max,
+            verify_data: self.verify_data,
+            ..PlanOptions::default()
+        }
+    }
+
+    async fn check_finalization(
+        &self,
+        change: &ChangeRecord,
+        difference: &mut Difference<'_>,
+        target: &Target<'_>,
+    ) -> anyhow::Result<()> {
+        let switched_ms = change
+            .history
+            .iter()
+            .find(|it| Some(it.index) >= change.switch_index)
+            .map_or(u64::MAX, |it| it.time_ms);
+        let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
+        let (id, name) = (change.id, &change.application);
+        let obstacle = match self.finalize_previous_after {
+            None => format!("is still open: run `seachange change finalize {name}`, or set finalize_previous_after"),
+            Some(_) if change.confirm_by_ms.is_some() => {
+                format!("is not confirmed: run `seachange change confirm {name}`, or revert it")
+            }
+            Some(after) if age < after => format!(
+                "must remain revertible for another {}: wait, or finalize it yourself",
+                humantime::format_duration(after - age)
+            ),
+            Some(_) => {
+                let (discards, warnings) = finalization_findings(&target.admin, id).await?;
+                difference.details.insert(0, format!("finalize change {id}"));
+                difference.destructive.extend(discards.into_iter().chain(warnings));
+                return Ok(());
+            }
+        };
+        difference
+            .blockers
+            .push(format!("the previous change, {id}, {obstacle}"));
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! The collections of a project. A declaration has all rules of its collection.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::wire::{Code, CollectionChanged, CollectionRules, IndexSpec};
+use client::{HttpRequest, RetryPolicy};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::Target;
+use super::difference::{Difference, is_lower};
+use super::file::{invalid, read_text};
+use crate::cli::connection::reason;
+use crate::commands::documents::api::Collection;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Declaration {
+    indexes: Vec<IndexSpec>,
+    /// A file with the JSON Schema.
+    #[serde(skip_serializing)]
+    schema: Option<PathBuf>,
+    versions: Option<u64>,
+    versions_for_ms: Option<u64>,
+    expire_after_ms: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Request<'a> {
+    #[serde(flatten)]
+    rules: &'a Declaration,
+    /// The text is passed on, so that its numbers are not rounded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<Box<RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Findings {
+    warnings: Vec<String>,
+}
+
+pub(super) async fn compare<'a>(
+    name: &'a str,
+    rules: &Declaration,
+    directory: &Path,
+    target: &'a Target<'a>,
+) -> anyhow::Result<Option<Difference<'a>>> {
+    let schema = rules
+        .schema
+        .as_ref()
+        .map(|path| RawValue::from_string(read_text(&directory.join(path))?).map_err(|error| invalid(path, error)));
+    let body = serde_json::to_vec(&Request {
+        rules,
+        schema: schema.transpose()?,
+    })?;
+    let collection = Collection::for_change(name, target.flags, target.environment)?;
+    let current = match collection.describe().await {
+        Err(error) if error.code() == Code::UnknownTable => None,
+        found => Some(found?.rules),
+    };
+    let mut difference = Difference::new("collection", name, current.is_some());
+    let (before, after) = (
+        normalized(current.clone().unwrap_or_default()),
+        normalized(serde_json::from_slice(&body)?),
+    );
+    if current.is_some() && before == after {
+        return Ok(None);
+    }
+    let shortens_expiry = current.is_some() && is_lower(before.expire_after_ms, after.expire_after_ms);
+    describe(&before, &after, shortens_expiry, &mut difference);
+    match collection
+        .send(&HttpRequest::post(collection.path("/dry-run", &[]), body.clone()).repeat(RetryPolicy::Freely))
+        .await
+    {
+        Ok(response) => difference.warnings = response.json::<Findings>()?.warnings,
+        Err(error) if error.code() == Code::NotFound => difference
+            .warnings
+            .push("the node's release cannot check the rules in advance".to_owned()),
+        Err(error) if error.code().status() < 500 => return Ok(difference.blocked(reason(&error))),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(difference.with_work(async move {
+        while !collection
+            .set_rules(body.clone(), shortens_expiry)
+            .await?
+            .json::<CollectionChanged>()?
+            .done
+        {
+            target.environment.sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }))
+}
+
+fn normalized(mut rules: CollectionRules) -> CollectionRules {
+    rules.indexes.sort_by(|one, other| one.name.cmp(&other.name));
+    for field in rules
+        .indexes
+        .iter_mut()
+        .flat_map(|it| &mut it.fields)
+        .filter(|it| it.starts_with('/'))
+    {
+        field.remove(0);
+    }
+    rules
+}
+
+fn describe(before: &CollectionRules, after: &CollectionRules, shortens_expiry: bool, difference: &mut Difference<'_>) {
+    for (verb, rules, other) in [("remove", before, after), ("add", after, before)] {
+        for index in rules.indexes.iter().filter(|it| !other.indexes.contains(it)) {
+            difference.add(
+                format!(
+                    "{verb} {}index {} on {}",
+                    if index.unique { "unique " } else { "" },
+                    index.name,
+                    index.fields.join(", ")
+                ),
+                verb == "remove",
+            );
+        }
+    }
+    if before.schema != after.schema {
+        difference.add(
+            format!("{} the schema", if after.schema.is_some() { "set" } else { "remove" }),
+            after.schema.is_none(),
+        );
+    }
+    let has_history = before.versions.or(before.versions_for_ms).is_some_and(|it| it > 0);
+    for (rule, old, new, deletes) in [
+        ("versions", before.versions, after.versions, has_history),
+        (
+            "versions_for_ms",
+            before.versions_for_ms,
+            after.versions_for_ms,
+            has_history,
+        ),
+        (
+            "expire_after_ms",
+            before.expire_after_ms,
+            after.expire_after_ms,
+            shortens_expiry,
+        ),
+    ] {
+        if old != new {
+            let [from, to] = [old, new].map(|it| it.map_or("none".to_owned(), |it| it.to_string()));
+            difference.add(
+                format!("{rule}: {from} -> {to}"),
+                new.is_none() || deletes && is_lower(old, new),
+            );
+        }
+    }
+}

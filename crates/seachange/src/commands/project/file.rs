@@ -1,0 +1,82 @@
+//! The project file.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::{FILE_NAME, applications, collections, roles, topics};
+use crate::cli::exit::CliError;
+
+const BYTES_MAX: usize = 4 << 20;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Project {
+    pub applications: BTreeMap<String, applications::Declaration>,
+    pub collections: BTreeMap<String, collections::Declaration>,
+    pub topics: BTreeMap<String, topics::Declaration>,
+    pub roles: BTreeMap<String, roles::Declaration>,
+    pub settings: toml::Table,
+    /// The base of relative paths.
+    #[serde(skip)]
+    pub directory: PathBuf,
+}
+
+impl Project {
+    pub fn read(path: &Path) -> Result<Project, CliError> {
+        let path = if path.is_dir() { &path.join(FILE_NAME) } else { path };
+        let text = read_text(path)?;
+        let project = toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            invalid(
+                path,
+                format!("line {}: {}", before.matches('\n').count() + 1, error.message()),
+            )
+        })?;
+        Ok(Project {
+            directory: path.parent().unwrap_or(path).to_owned(),
+            ..project
+        })
+    }
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, CliError> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| invalid(path, error))? > BYTES_MAX {
+        return Err(invalid(path, format!("it exceeds the limit of {BYTES_MAX} bytes")));
+    }
+    let text = std::str::from_utf8(&bytes).map_err(|_| invalid(path, "it is not UTF-8 text"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+pub(super) fn invalid(path: &Path, reason: impl std::fmt::Display) -> CliError {
+    CliError::failed(
+        format!("cannot read {}: {reason}", path.display()),
+        "docs/reference/project-file.md describes the project file.",
+    )
+    .with_code("unreadable")
+}
+
+/// Returns the values of a table as text. TOML reads an unquoted name such as `retention.ms` as nested tables.
+pub(super) fn flattened(table: &toml::Table) -> BTreeMap<String, String> {
+    let mut flat = BTreeMap::new();
+    for (name, value) in table {
+        match value {
+            toml::Value::Table(inner) => flat.extend(
+                flattened(inner)
+                    .into_iter()
+                    .map(|(rest, text)| (format!("{name}.{rest}"), text)),
+            ),
+            value => drop(flat.insert(name.clone(), text_of(value))),
+        }
+    }
+    flat
+}
+
+pub(super) fn text_of(value: &toml::Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}

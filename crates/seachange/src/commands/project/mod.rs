@@ -1,0 +1,185 @@
+//! `seachange diff` and `seachange apply`. They keep no state of their own, so an interrupted run is resumed by repeating it.
+
+mod applications;
+mod collections;
+mod difference;
+mod file;
+mod roles;
+mod settings;
+mod topics;
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::time::Duration;
+
+use client::Admin;
+use environment::{Environment, timeout};
+use serde_json::json;
+
+use self::difference::{Difference, Status};
+use self::file::Project;
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::{home, output};
+
+pub(crate) const FILE_NAME: &str = "seachange.project.toml";
+
+/// Flags of `diff`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange diff seachange.project.toml
+
+The exit code is 0 if the cluster matches the file, 5 if `apply` would change it, and 6 if `apply` would be rejected.")]
+pub struct DiffArguments {
+    /// Project file, or its directory
+    #[arg(default_value = FILE_NAME, value_parser = home::path())]
+    file: PathBuf,
+    /// Allow shorter retention or expiry, the removal of rules and grants, and a finalization that discards values
+    #[arg(long)]
+    allow_destructive: bool,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+}
+
+/// Flags of `apply`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange apply seachange.project.toml
+
+Nothing is changed unless all checks pass (exit code 6). Objects that the file does not declare are left alone.
+If the command is interrupted, repeat it.")]
+pub struct ApplyArguments {
+    #[command(flatten)]
+    project: DiffArguments,
+    /// Time to wait for each change, after which it continues in the cluster (exit code 4)
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
+    wait: Duration,
+}
+
+/// The connection through which objects are compared and changed.
+struct Target<'a> {
+    admin: Admin,
+    flags: &'a ClusterFlags,
+    environment: &'a Environment,
+}
+
+impl DiffArguments {
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let (project, target) = (Project::read(&self.file)?, self.target(&environment)?);
+        let differences = self.compare(&project, &target).await?;
+        self.print_json(&differences)?;
+        self.require_unblocked(&differences)?;
+        if differences.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::new(
+            Exit::Warnings,
+            "the cluster differs from the project file",
+            "Run `seachange apply` to change it.",
+        )
+        .with_code("differs")
+        .into())
+    }
+
+    fn target<'a>(&'a self, environment: &'a Environment) -> anyhow::Result<Target<'a>> {
+        Ok(Target {
+            admin: self.cluster.admin(environment)?,
+            flags: &self.cluster,
+            environment,
+        })
+    }
+
+    /// Returns and describes the differences, in the order in which they are applied. Roles are last, because they can reduce the
+    /// caller's own permissions.
+    async fn compare<'a>(&self, project: &'a Project, target: &'a Target<'a>) -> anyhow::Result<Vec<Difference<'a>>> {
+        let mut all = settings::compare(&project.settings, target).await?;
+        all.extend(topics::compare(&project.topics, target).await?);
+        for (name, declared) in &project.collections {
+            all.extend(collections::compare(name, declared, &project.directory, target).await?);
+        }
+        for (name, declared) in &project.applications {
+            all.extend(applications::compare(name, declared, &project.directory, target).await?);
+        }
+        all.extend(roles::compare(&project.roles, target).await?);
+        if !self.cluster.json {
+            all.iter().try_for_each(|it| output::line(it.describe()))?;
+            if all.is_empty() {
+                output::line("the cluster matches the project file")?;
+            }
+        }
+        Ok(all)
+    }
+
+    fn print_json(&self, differences: &[Difference<'_>]) -> anyhow::Result<()> {
+        if self.cluster.json {
+            output::json(&json!({"differences": differences}))?;
+        }
+        Ok(())
+    }
+
+    fn require_unblocked(&self, differences: &[Difference<'_>]) -> Result<(), CliError> {
+        if let Some((blocked, reason)) = differences.iter().find_map(|it| Some((it, it.blockers.first()?))) {
+            return Err(CliError::new(
+                Exit::Blocked,
+                format!("nothing was changed: {} {}: {reason}", blocked.kind, blocked.name),
+                "",
+            ));
+        }
+        match differences
+            .iter()
+            .find(|it| !it.destructive.is_empty() && !self.allow_destructive)
+        {
+            Some(it) => Err(CliError::new(
+                Exit::Blocked,
+                format!(
+                    "nothing was changed, because the change of {} {} is destructive",
+                    it.kind, it.name
+                ),
+                "Correct the file, or add --allow-destructive.",
+            )
+            .with_code("destructive")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ApplyArguments {
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let (project, target) = (Project::read(&self.project.file)?, self.project.target(&environment)?);
+        let result = async {
+            let mut differences = self.project.compare(&project, &target).await?;
+            let applied = self.apply(&mut differences, &environment).await;
+            applied.and(self.project.print_json(&differences))
+        };
+        // A closed pipe ends other commands with success, but here it would leave the cluster half changed.
+        result.await.map_err(|error| match error.downcast::<std::io::Error>() {
+            Ok(error) => CliError::failed(format!("apply was interrupted: {error}"), "Repeat the command.").into(),
+            Err(error) => error,
+        })
+    }
+
+    async fn apply(&self, differences: &mut [Difference<'_>], environment: &Environment) -> anyhow::Result<()> {
+        self.project.require_unblocked(differences)?;
+        for difference in differences {
+            let Some(work) = difference.work.take() else { continue };
+            let subject = format!("{} {}", difference.kind, difference.name);
+            difference.status = Status::Incomplete;
+            let late = |_| {
+                CliError::new(
+                    Exit::OutcomeUnknown,
+                    format!("the change of {subject} is still in progress"),
+                    "`seachange change list` shows what it waits for. Repeat the command to continue waiting.",
+                )
+                .with_code("timeout")
+            };
+            timeout(environment, self.wait, pin!(work)).await.map_err(late)??;
+            difference.status = Status::Applied;
+            if !self.project.cluster.json {
+                output::line(format!("applied: {subject}"))?;
+            }
+        }
+        Ok(())
+    }
+}

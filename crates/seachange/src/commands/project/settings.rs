@@ -1,0 +1,54 @@
+//! The cluster-wide settings of a project.
+
+use machine::Setting;
+
+use super::Target;
+use super::difference::{Difference, is_lower};
+use super::file::text_of;
+use crate::cli::exit::CliError;
+use crate::commands::cluster::settings::{canonical_name, parse_value};
+
+pub(super) async fn compare<'a>(
+    declared: &'a toml::Table,
+    target: &'a Target<'a>,
+) -> anyhow::Result<Vec<Difference<'a>>> {
+    if declared.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (mut existing, mut differences) = (target.admin.settings().await?.settings, Vec::new());
+    for (name, value) in declared {
+        let name = canonical_name(name)?;
+        let value = parse_value(name, &text_of(value)).map_err(|error| CliError {
+            what: format!("setting {name}: {}", error.what),
+            ..error
+        })?;
+        let mut difference = Difference::new("setting", name, true);
+        let Some(current) = existing.extract_if(.., |it| it.name == name).next() else {
+            differences.extend(difference.blocked("the file sets it twice, or the cluster's release does not have it"));
+            continue;
+        };
+        if !(current.min..=current.max).contains(&value) {
+            difference
+                .blockers
+                .push(format!("it must be between {} and {}", current.min, current.max));
+        } else if current.value != Some(value) {
+            let is_retention = matches!(
+                Setting::named(name),
+                Some(Setting::StreamRetainBytes | Setting::StreamRetainHours)
+            );
+            // Without a cluster-wide value, a node's flag may retain everything.
+            let [before, after] = [current.value, Some(value)].map(|limit| limit.filter(|it| *it > 0));
+            difference.add(
+                format!(
+                    "{} -> {value}",
+                    current.value.map_or("unset".to_owned(), |it| it.to_string())
+                ),
+                is_retention && is_lower(before, after),
+            );
+        }
+        differences.extend(
+            difference.with_work(async move { Ok(target.admin.change_setting(name, Some(value)).await.map(drop)?) }),
+        );
+    }
+    Ok(differences)
+}
