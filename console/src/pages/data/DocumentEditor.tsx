@@ -28,7 +28,7 @@ function startDraft(base: Row | undefined): Draft {
   const stored = base?.json ?? "{}";
   const indented = stored.includes("\n") || stored.length > INDENTED_MAX ? stored : indent(stored);
   const text = indented.length > INDENTED_MAX ? stored : indented;
-  return { id: base?.meta?.id ?? "", text, initialText: text, base, keepsExpiry: true };
+  return { id: base?.meta?.id ?? "", text, initialText: text, base };
 }
 
 function undoOf(source: Source, replaced: Row | undefined): Undo {
@@ -103,14 +103,17 @@ export function DocumentEditor({ source, target }: EditorProps): ReactNode {
   const [draft, setDraft] = useDraft(source.table, target?.key.hex);
   const [conflict, setConflict] = useState<Conflict>();
   const [isSaving, setIsSaving] = useState(false);
-  const { id = "", text = "{}", base, keepsExpiry = true } = draft ?? {};
+  const { id = "", text = "{}", base } = draft ?? {};
   const error = useMemo(() => syntaxError(text), [text]);
   const edit = (changes: Partial<Draft>): void => setDraft(draft && { ...draft, ...changes });
 
   const replaced = conflict?.isAccepted ? conflict.current : base;
   // A change of the collection's rule moves the expiry time without changing the ETag, so prefer the latest read.
   const isLatest = replaced !== undefined && replaced.meta?.etag === target?.row?.meta?.etag;
-  const storedExpiryMs = (isLatest ? target?.row : (replaced ?? base))?.meta?.expires_at_ms;
+  const meta = (isLatest ? target?.row : (replaced ?? base))?.meta;
+const storedExpiryMs = meta?.expires_at_ms;
+// Writing the rule's own deadline would make it explicit, and detach the document from the rule.
+const keepsExpiry = draft?.keepsExpiry ?? !meta?.expires_by_rule;
   // A document that is created again must not inherit the time at which it expired.
   const expiryMs = storedExpiryMs != null && (replaced || storedExpiryMs > nodeNow()) ? storedExpiryMs : undefined;
   const write: Write = {

@@ -6,14 +6,14 @@ import type { Scan } from "./rows";
 import { isFiltered, withParameters } from "./scan";
 import type { Source } from "./source";
 
-type Bounds = Record<"equals" | "prefix" | "start" | "end", string>;
+type Bounds = Record<"equals" | "prefix" | "start" | "end" | "filter", string>;
 
-const NO_BOUNDS: Bounds = { equals: "", prefix: "", start: "", end: "" };
+const NO_BOUNDS: Bounds = { equals: "", prefix: "", start: "", end: "", filter: "" };
 
 export function Filters({ source, scan }: { source: Source; scan: Scan }): ReactNode {
   const [search, setSearch] = useSearchParams();
-  const { equals = "", prefix = "", start = "", end = "" } = scan;
-  const applied = { equals, prefix, start, end };
+  const { equals = "", prefix = "", start = "", end = "", filter = "" } = scan;
+  const applied = { equals, prefix, start, end, filter };
   // Typed text belongs to the filter that it was typed over, so navigation replaces it.
   const appliedId = JSON.stringify([scan.index, applied]);
   const [typed, setTyped] = useState<{ over: string; bounds: Bounds }>();
@@ -25,12 +25,12 @@ export function Filters({ source, scan }: { source: Source; scan: Scan }): React
 
   const index = source.indexes.find(({ name }) => name === scan.index);
   const isSingleKey = scan.index === undefined && bounds.equals !== "";
-  const input = (name: keyof Bounds, label: string): ReactNode => (
+  const input = (name: keyof Bounds, label: string, placeholder?: string): ReactNode => (
     <Field label={label}>
       <input
         className="mono"
         spellCheck={false}
-        value={bounds[name]}
+        value={bounds[name]} placeholder={placeholder}
         disabled={isSingleKey && name !== "equals"}
         onChange={({ target }) => setTyped({ over: appliedId, bounds: { ...bounds, [name]: target.value } })}
       />
@@ -69,6 +69,7 @@ export function Filters({ source, scan }: { source: Source; scan: Scan }): React
       {input("prefix", "Prefix")}
       {input("start", "Start (inclusive)")}
       {input("end", "End (exclusive)")}
+{input("filter", "Field filter", '{"year":{"$gte":1960}}')}
       <Button type="submit" icon={Search}>
         Search
       </Button>

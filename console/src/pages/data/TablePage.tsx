@@ -9,6 +9,7 @@ import { DocumentEditor } from "./DocumentEditor";
 import { Filters } from "./Filters";
 import type { Key } from "./keys";
 import { useLivePage } from "./livePage";
+import { MatchCount } from "./MatchCount";
 import { Pager } from "./Pager";
 import { RowCount } from "./RowCount";
 import { RowGrid } from "./RowGrid";
@@ -59,12 +60,10 @@ function Browser({ source, scan, onFirstKey }: BrowserProps): ReactNode {
             {isPaused ? "Paused" : `Updates every ${formatDuration(pollInterval(page))}`}
             {page && ` · ${plural(page.rows.length, "row")} at log index ${formatCount(page.index)}`}
           </span>
-        </div>
-        <Pager source={source} scan={scan} page={page} />
+{isFiltered(scan) && (scan.index !== undefined || scan.equals === undefined) && <MatchCount source={source} scan={scan} />}</div><Pager source={source} scan={scan} page={page} />
       </div>
       <Loaded query={query}>
-        {({ rows }) =>
-          rows.length === 0 ? (
+        {({ rows, next }) => rows.length === 0 && next !== undefined ? <Empty icon={SearchX} title="No match so far. The next page searches further rows" /> : rows.length === 0 ? (
             <NoRows source={source} scan={scan} />
           ) : (
             <RowGrid source={source} index={scan.index} rows={rows} />

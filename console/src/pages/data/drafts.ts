@@ -11,7 +11,8 @@ export interface Draft {
   initialText: string;
   /** The version that the edit started from. Polling never changes it. */
   base?: Row;
-  keepsExpiry: boolean;
+  /** Absent until the user chooses. */
+  keepsExpiry?: boolean;
   /** Whether an attempt to save the draft had an unknown outcome. */
   mayBeSaved?: boolean;
 }

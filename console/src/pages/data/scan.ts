@@ -15,7 +15,7 @@ export function scanOfSearch(search: URLSearchParams): Scan {
     equals: text("equals"),
     prefix: text("prefix"),
     start: text("start"),
-    end: text("end"),
+    end: text("end"), filter: text("filter"),
     reverse: search.has("reverse"),
     cursor: text("cursor"),
     limit: PAGE_SIZES.find((size) => String(size) === search.get("limit")) ?? PAGE_SIZE_DEFAULT,
@@ -38,15 +38,15 @@ export function withParameters(
   return changed;
 }
 
-export function isFiltered({ equals, prefix, start, end }: Scan): boolean {
-  return (equals ?? prefix ?? start ?? end) !== undefined;
+export function isFiltered({ equals, prefix, start, end, filter }: Scan): boolean {
+  return (equals ?? prefix ?? start ?? end ?? filter) !== undefined;
 }
 
 /**
  * Returns the command that prints the page whose first key is `first`. The CLI has no cursors, so if `--start` cannot
  * select a later page, the command prints all pages.
  */
-export function scanCommand({ app, table }: Pick<Source, "app" | "table">, scan: Scan, first?: Key): string {
+export function scanCommand({ app, table, rules }: Pick<Source, "app" | "table" | "rules">, scan: Scan, first?: Key): string {
   if (scan.index === undefined && scan.equals !== undefined) {
     return getCommand({ app, table }, scan.equals);
   }
@@ -58,7 +58,8 @@ export function scanCommand({ app, table }: Pick<Source, "app" | "table">, scan:
   // With `=`, a value can start with a hyphen.
   const flags = names.map((name) => bounds[name] !== undefined && `--${name}=${bounds[name]}`);
   const extent = isFirstPage || start !== undefined ? ["--limit", String(scan.limit)] : "--all";
-  return cli("scan", app, table, flags, scan.reverse && "--reverse", extent);
+  const subject = scan.filter === undefined ? ["scan", app, table] : rules ? ["collection", "find", table, scan.filter] : ["scan", app, table, "--filter", scan.filter];
+return cli(subject, flags, scan.reverse && "--reverse", extent);
 }
 
 export function getCommand({ app, table }: Pick<Source, "app" | "table">, key: string, ...flags: string[]): string {

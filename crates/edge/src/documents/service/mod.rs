@@ -30,6 +30,9 @@ pub(crate) struct Document {
     /// The expiry time, in milliseconds since the Unix epoch. Absent if the document does not expire, and for earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
+    /// Present if the expiry time is the one that the collection's rule gives this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) expires_by_rule: Option<bool>,
     /// The document as it was sent.
     #[schema(value_type = Value)]
     document: Box<RawValue>,
@@ -86,6 +89,7 @@ impl Stored {
             etag: self.etag,
             changed_ms: self.changed_ms,
             expires_at_ms,
+            expires_by_rule: None,
             document: self.document,
             value: self.value.map(|value| DocumentValue {
                 media: value.media,

@@ -6,7 +6,7 @@ use client::wire::{DocumentCount, DocumentsParameters};
 use super::{DocumentList, Stored, as_unknown_collection, expires_at, reject_dropped};
 use crate::codes::ApiError;
 use crate::documents::collections::APPLICATION;
-use crate::documents::collections::manifest::DOCUMENT_POINTER;
+use crate::documents::collections::manifest::{DOCUMENT_POINTER, rules_of};
 use crate::service::Api;
 use crate::service::layouts::ClientVersion;
 use crate::tables::search::{RowForm, Search};
@@ -37,6 +37,14 @@ pub(crate) async fn list(
         let id = String::from_utf8_lossy(&row.key).into_owned();
         let expires_at_ms = expires_at(api, collection, &id).await?;
         documents.push(Stored::read(&row.document)?.show(id, expires_at_ms));
+    }
+    if documents.iter().any(|it| it.expires_at_ms.is_some())
+        && let Some(after_ms) = rules_of(api, &api.read_catalog(), collection)?.and_then(|it| it.expire_after_ms)
+    {
+        for document in &mut documents {
+            document.expires_by_rule =
+                (document.expires_at_ms == Some(document.changed_ms.saturating_add(after_ms))).then_some(true);
+        }
     }
     Ok(DocumentList {
         index: page.index,
