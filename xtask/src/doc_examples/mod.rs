@@ -1,4 +1,4 @@
-//! Runs the commands of the README and the tutorials against the built binary, and compares their output with the text.
+//! Runs the commands of the README, the tutorials and two guides against the built binary, and compares their output with the text.
 
 mod output;
 mod page;
@@ -19,6 +19,8 @@ use session::Session;
 const README: &str = "README.md";
 const TUTORIAL: &str = "docs/tutorial.md";
 const TYPESCRIPT_TUTORIAL: &str = "docs/tutorial-typescript.md";
+const PIPELINES: &str = "docs/guides/pipelines.md";
+const DATA: &str = "docs/guides/importing-data.md";
 /// Commands that set up the reader's machine, or that other CI steps run.
 const SKIPPED: [&str; 5] = [
     "cargo run ",
@@ -31,10 +33,18 @@ const BUILD_MODULE: &str = "cargo build --release --target wasm32-unknown-unknow
 
 /// Runs the examples of the named pages, or of all pages.
 pub fn run(root: &Path, pages: &[String]) -> anyhow::Result<()> {
-    let all = [README, TUTORIAL, TYPESCRIPT_TUTORIAL].map(str::to_owned);
+    let all = [README, TUTORIAL, TYPESCRIPT_TUTORIAL, PIPELINES, DATA].map(str::to_owned);
     for page in if pages.is_empty() { &all[..] } else { pages } {
         match page.as_str() {
-            README => run_page(root, page, None)?,
+            README | PIPELINES => run_page(root, page, None)?,
+            DATA => match crate::clients::pip_install(
+                &root.join("testing/data-recipes.txt"),
+                &root.join("target/examples"),
+                &root.join(session::PYTHON_PACKAGES),
+            ) {
+                Ok(()) => run_page(root, page, None)?,
+                Err(reason) => skip("examples", format!("pip cannot install DuckDB and pandas: {reason:#}"))?,
+            },
             TUTORIAL => match Compiler::detect()?.first() {
                 Some(compiler) => run_page(root, page, Some(compiler))?,
                 None => skip("examples", "the tutorial requires the target wasm32-unknown-unknown")?,

@@ -13,11 +13,13 @@ const DEFAULT_HTTP: &str = "127.0.0.1:7070";
 const DEFAULT_PEER: &str = "127.0.0.1:7071";
 const DEFAULT_RECEIVER: &str = "127.0.0.1:9000";
 const ANY_PORT: &str = "127.0.0.1:0";
+pub const PYTHON_PACKAGES: &str = "target/examples/python";
 const KEPT_VARIABLES: [&str; 2] = ["NODE_EXTRA_CA_CERTS", "SEACHANGE_CODE_CACHE"];
 
 /// Runs commands on free ports in place of the documented ones. Dropping it kills its servers and deletes its directory.
 pub struct Session {
     binaries: PathBuf,
+    python_packages: PathBuf,
     home: PathBuf,
     directory: PathBuf,
     nodes: Vec<Child>,
@@ -42,6 +44,7 @@ impl Session {
         fs::create_dir(&home)?;
         std::os::unix::fs::symlink(root.join("apps"), home.join("apps"))?;
         Ok(Session {
+            python_packages: root.join(PYTHON_PACKAGES),
             binaries,
             directory: home.clone(),
             home,
@@ -64,7 +67,7 @@ impl Session {
         fs::write(self.directory.join(path), text).with_context(|| format!("cannot write {path}"))
     }
 
-    /// Runs a command, which must succeed and print the `expected` lines, if any are given.
+    /// Runs a command, which must succeed unless it ends in `# exits with N`, and print the `expected` lines, if any are given.
     pub fn run(&mut self, command: &str, expected: Option<&[String]>) -> anyhow::Result<()> {
         if let Some(directory) = command.strip_prefix("cd ") {
             self.directory.push(directory);
@@ -90,6 +93,7 @@ impl Session {
     }
 
     fn run_client(&self, command: &str) -> anyhow::Result<String> {
+        let (command, exit) = command.split_once(" # exits with ").unwrap_or((command, "0"));
         let command = self
             .change_ids
             .substitute(command)
@@ -99,9 +103,13 @@ impl Session {
         let result = self
             .shell(&format!("{command} 2>&1"))
             .env("SEACHANGE_AT", &self.http)
+            .env("PYTHONPATH", &self.python_packages)
             .output()?;
         let output = String::from_utf8_lossy(&result.stdout).into_owned();
-        ensure!(result.status.success(), "`{command}` failed:\n{output}");
+        ensure!(
+            result.status.code() == Some(exit.parse()?),
+            "`{command}` failed:\n{output}"
+        );
         Ok(output)
     }
 
