@@ -482,3 +482,40 @@ fn benchmark_completes_every_call() {
         "{report}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflict_is_retried_only_after_an_attempt() {
+    let receiver = Receiver::start(|request, earlier| match (request.line.rsplit('/').next()?, earlier) {
+        ("lost", 0) => None,
+        ("restarted", 0) => Some(Vec::new()),
+        (_, 0 | 1) => Some(response(409, &[], b"")),
+        _ => Some(response(201, &[], b"")),
+    })
+    .await;
+    let (mut cluster, line) = receiver.cluster(1).await;
+    for (key, attempts) in [("first", 1), ("lost", 3), ("restarted", 3)] {
+        call(&line, key, json!({}));
+        if key == "restarted" {
+            receiver.wait_for(key, 1).await;
+            cluster.stop_node(0).await.unwrap();
+            cluster.restart(0).await.unwrap();
+        }
+        result_of(&CommandLine::of(&cluster), key).await;
+        assert_eq!(receiver.requests(key).len(), attempts, "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pending_call_follows_a_reloaded_endpoint() {
+    let old = Receiver::start(|_, _| Some(response(503, &[], b""))).await;
+    let new = Receiver::start(|_, _| Some(response(200, &[], b""))).await;
+    let (_cluster, line) = old.cluster(1).await;
+    call(&line, "moved", json!({}));
+    old.wait_for("moved", 1).await;
+    std::fs::rename(new.endpoints_file("caller"), old.directory.path().join("caller.toml")).unwrap();
+    new.wait_for("moved", 1).await;
+    assert_eq!(
+        ["receiver", "reciever"].map(|name| line.json(&["call", "pause", name])["warning"].is_string()),
+        [false, true]
+    );
+}

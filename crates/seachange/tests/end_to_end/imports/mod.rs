@@ -3,6 +3,7 @@
 mod deletions;
 mod etcd;
 mod files;
+mod policy;
 
 use bytes::Bytes;
 use client::wire::{ExportParameters, ExtendedMigrationRow};

@@ -1,0 +1,92 @@
+//! `diff` and `apply`.
+
+use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::served::json_of;
+
+const OBJECTS: &str = "\
+[settings]\nstream-retain-hours = '30d'\n\
+[topics.t]\npartitions = 2\nconfig = { retention.ms = 9000 }\n\
+[collections.c]\nexpire_after_ms = 8000\nindexes = [{ name = 'n', fields = ['a/b'], unique = true }]\n\
+[roles.r]\ngrants = ['read counter', 'see']\nholders = ['ada']\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn destructive_changes_need_the_flag() {
+    let ((cluster, _), file) = (cluster(1).await, tempfile::NamedTempFile::new().unwrap());
+    let (line, path) = (CommandLine::of(&cluster), file.path().to_str().unwrap());
+    let mut text = OBJECTS.to_owned();
+    for (old, new) in [
+        ("", ""),
+        ("30d", "7d"),
+        ("9000", "90"),
+        ("8000", "80"),
+        ("true", "false"),
+        (", 'see'", ""),
+        ("'ada'", ""),
+    ] {
+        text = text.replace(old, new);
+        std::fs::write(path, &text).unwrap();
+        line.error(6, "destructive", &["apply", path]);
+        line.error(5, "differs", &["diff", path, "--allow-destructive"]);
+        assert_eq!(
+            line.json(&["apply", path, "--allow-destructive"])["differences"][0]["status"],
+            "applied"
+        );
+        line.ok(&["diff", path]);
+    }
+    std::fs::write(path, "[topics.first]\n[topics.t]\npartitions = 1").unwrap();
+    line.error(6, "blocked", &["apply", path]);
+    assert_eq!(line.json(&["topic", "list"])["name"], "t");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_change_is_finalized_only_as_declared() {
+    let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, root) = (CommandLine::of(&cluster), directory.path());
+    let apply = ["apply", root.to_str().unwrap()];
+    std::fs::copy(app("counter-wat").join("counter.wasm"), root.join("counter.wasm")).unwrap();
+    let declare = |version: u32, command: &str, rollout: &str| {
+        let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
+        std::fs::write(
+            root.join("manifest.toml"),
+            manifest
+                .replace("version = 1", &format!("version = {version}"))
+                .replace("\"count\"", &format!("{command:?}")),
+        )
+        .unwrap();
+        std::fs::write(
+            root.join("seachange.project.toml"),
+            format!("[applications.counter]\n{rollout}"),
+        )
+        .unwrap();
+    };
+    let blocked = |cause: &str| assert_mentions(&line.error(6, "blocked", &apply), &[cause]);
+    for version in [1, 2, 2] {
+        declare(version, "count", "confirm_within = '1h'");
+        line.ok(&apply);
+    }
+    let finalizing = "finalize_previous_after = '0s'";
+    declare(3, "count", finalizing);
+    blocked("confirm");
+    line.ok(&["change", "confirm", "counter"]);
+    for (command, rollout, cause) in [
+        ("count", "", "finalize_previous_after"),
+        ("count", "finalize_previous_after = '1d'", "revertible"),
+        ("other", finalizing, "--allow-breaking"),
+    ] {
+        declare(3, command, rollout);
+        blocked(cause);
+        assert_eq!(line.json(&["change", "show", "counter"])["stage"], "switched");
+    }
+    declare(3, "count", finalizing);
+    line.ok(&apply);
+    line.ok(&["change", "revert", "counter"]);
+    blocked("reverted");
+    declare(4, "count", "rehearse = 1000");
+    let mut running = line.follow(&apply);
+    running.until("planned");
+    running.kill();
+    let late = line.run_json(&[&apply[..], &["--wait=1ms"]].concat());
+    late.error(4, "timeout");
+    assert_eq!(json_of(&late.out)["differences"][0]["status"], "incomplete");
+    line.ok(&["change", "abort", "counter"]);
+}
