@@ -4,20 +4,15 @@
 //! A transaction's marker is a row too. Compaction stops at the first open transaction, deletes aborted records, and
 //! turns committed ones into ordinary records. It can then treat the marker like a tombstone.
 
-use smallvec::SmallVec;
-
 use super::cleaning::Expiry;
 use super::model::state::Extent;
 use super::newest::{Newest, RecordSummary};
-use super::rows::{Kind, Page, number_in};
+use super::rows::{Key, Kind, Page, key_in, number_in};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic, TransactionRole, aborted};
 use crate::log::codec::{Codec, Reader};
 use crate::migration::model::topics::CopiedRecord;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Catalog, Digest, Feature, Offset, StateError, StateRead, TimeMs, variants};
-
-/// The key of a row that is written for every record. It rarely needs an allocation.
-type Key = SmallVec<[u8; 128]>;
+use crate::{Catalog, Feature, Offset, StateError, StateRead, TimeMs, variants};
 
 /// The stored form of a record. The variant number is the format version.
 pub(super) enum Stored {
@@ -178,23 +173,8 @@ fn with_visibility(
     }))
 }
 
-fn key_in(stream: &str, kind: Kind, suffix: &[u8]) -> Key {
-    let mut key = Key::new();
-    key.push(kind as u8);
-    key.extend_from_slice(stream.as_bytes());
-    key.push(0);
-    key.extend_from_slice(suffix);
-    key
-}
-
 fn record_key(stream: &str, offset: Offset) -> Key {
     key_in(stream, Kind::Record, &offset.0.to_be_bytes())
-}
-
-/// Returns the key of the row that stores the newest compacted offset for this record's key.
-fn newest_key(stream: &str, record: &Record) -> Key {
-    let digest = Digest::of(record.key.as_deref().unwrap_or_default());
-    key_in(stream, Kind::Newest, &digest.0)
 }
 
 fn bytes_of(record: &Record) -> u64 {
@@ -360,7 +340,7 @@ impl ApplyContext<'_, '_> {
         is_visible: bool,
     ) -> Result<(), StateError> {
         let (offset, expires) = (stored.offset, stored.record.value.is_none());
-        let key = newest_key(stream, &stored.record);
+        let key = self.newest_key(stream, &stored.record)?;
         if let TransactionRole::Data { .. } = stored.role {
             self.remove(stream, extent, offset)?;
             if !is_visible {
@@ -438,7 +418,7 @@ impl ApplyContext<'_, '_> {
 
     fn remove(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<(), StateError> {
         if let Some(record) = self.remove_row(stream, extent, offset)? {
-            let newest = newest_key(stream, &record);
+            let newest = self.newest_key(stream, &record)?;
             if self.get::<Newest>(&newest)?.is_some_and(|it| it.offset == offset) {
                 self.delete(&newest)?;
             }

@@ -89,6 +89,8 @@ struct ApplyContext<'a, 'w> {
     reply_bytes_left: usize,
     /// The buffer in which rows are encoded.
     scratch: Vec<u8>,
+    /// The partition that was cleaned last, and the kind of its rows for the newest offsets.
+    newest_kind: Option<(String, rows::Kind)>,
 }
 
 impl<'a, 'w> ApplyContext<'a, 'w> {
@@ -99,6 +101,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
             index,
             reply_bytes_left: limits::KAFKA_REPLIES_BYTES_MAX,
             scratch: Vec::new(),
+            newest_kind: None,
         }
     }
 

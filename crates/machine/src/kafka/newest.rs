@@ -2,9 +2,11 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::rows::{Key, Kind, key_in};
+use super::{ApplyContext, Record};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::state::system::KAFKA_TABLE;
-use crate::{Offset, Row, RowHash, RowSummary, Shape, record};
+use crate::{Digest, Feature, Offset, Row, RowHash, RowSummary, Shape, StateError, record};
 
 pub(super) struct Newest {
     pub offset: Offset,
@@ -60,5 +62,37 @@ impl Codec for Newest {
         let offset = Offset::decode(reader)?;
         let summary = (reader.left() > 0).then(|| RecordSummary::decode(reader)).transpose()?;
         Ok(Newest { offset, summary })
+    }
+}
+
+impl ApplyContext<'_, '_> {
+    /// Returns the key of the row that stores the newest compacted offset for this record's key.
+    pub(super) fn newest_key(&mut self, stream: &str, record: &Record) -> Result<Key, StateError> {
+        Ok(
+            match (self.newest_kind(stream)?, record.key.as_deref().unwrap_or_default()) {
+                (kind @ Kind::NewestByKey, key) if key.len() < size_of::<Digest>() => key_in(stream, kind, key),
+                (kind, key) => key_in(stream, kind, &Digest::of(key).0),
+            },
+        )
+    }
+
+    /// Invariant: a partition never has rows of both kinds.
+    fn newest_kind(&mut self, stream: &str) -> Result<Kind, StateError> {
+        if let Some((_, kind)) = self.newest_kind.as_ref().filter(|(known, _)| known == stream) {
+            return Ok(*kind);
+        }
+        let mut kind = Kind::Newest;
+        if self.machine.catalog.has(Feature::RecordSummaries) {
+            let [start, end] = [0, 1].map(|separator| Kind::Newest.key(&[stream.as_bytes(), &[separator]]));
+            kind = Kind::NewestByKey;
+            self.world
+                .txn
+                .scan(KAFKA_TABLE, &start, Some(&end), false, &mut |_, _| {
+                    kind = Kind::Newest;
+                    false
+                })?;
+        }
+        self.newest_kind = Some((stream.to_owned(), kind));
+        Ok(kind)
     }
 }

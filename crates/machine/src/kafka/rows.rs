@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::ApplyContext;
 use super::model::state::State;
@@ -48,6 +49,8 @@ pub(super) enum Kind {
     Brokers = 15,
     /// A topic, a zero byte, a partition and a producer's id. The row without them says whether this index is complete.
     ProducerIndex = 16,
+    /// Replaces `Newest` from level 4 on, in a partition that has no such row. A key shorter than its SHA-256 is stored as it is.
+    NewestByKey = 17,
 }
 
 impl Kind {
@@ -57,6 +60,18 @@ impl Kind {
         parts.iter().for_each(|part| key.extend_from_slice(part));
         key
     }
+}
+
+/// The key of a row that is written for every record. It rarely needs an allocation.
+pub(super) type Key = SmallVec<[u8; 128]>;
+
+pub(super) fn key_in(stream: &str, kind: Kind, suffix: &[u8]) -> Key {
+    let mut key = Key::new();
+    key.push(kind as u8);
+    key.extend_from_slice(stream.as_bytes());
+    key.push(0);
+    key.extend_from_slice(suffix);
+    key
 }
 
 impl State {

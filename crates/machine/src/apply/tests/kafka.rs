@@ -466,3 +466,18 @@ fn producer_index_covers_earlier_levels() {
     run.clean_after(2 * PRODUCER_IDLE_MS_MAX);
     assert_eq!(list(&run, 0), [0]);
 }
+
+#[test]
+fn compaction_finds_keys_of_any_level() {
+    let long = format!("{}=1", "k".repeat(32));
+    for first in [2, 4] {
+        let mut run = Run::with_topic(&[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "0")]);
+        for level in [first, 4] {
+            run.machine.catalog_mut().cluster.level = Level(level);
+            run.operate(keyed("t", None, &["=1", "a=1", &long[1..], &long]))
+                .unwrap();
+            run.clean_after(1);
+        }
+        assert_eq!(run.retained_offsets(), [4, 5, 6, 7]);
+    }
+}
