@@ -116,15 +116,20 @@ CASES: dict[str, tuple[Operation, Operation, int, int]] = {
 
 def measure(binary: Path, place: Path, seconds: int, case: str) -> list[float]:
     """Returns the node's CPU microseconds per operation, with few and with many idle items."""
-    (add, operation, few, many), costs = CASES[case], []
-    with cluster(binary, place, 1) as node, ExitStack() as resources:
-        client = Client(node, resources)
-        for numbers in (range(1, few + 1), range(few + 1, many + 1)):
-            for number in numbers:
+    add, operation, few, many = CASES[case]
+    with ExitStack() as resources:
+        clients = [Client(resources.enter_context(cluster(binary, place, 1)), resources) for _ in range(2)]
+        for client, items in zip(clients, (few, many), strict=True):
+            for number in range(1, items + 1):
                 add(client, number)
-            before, deadline, count = node.cpu_seconds(), time.monotonic() + seconds, 0
+        spent, counts = [0.0, 0.0], [0, 0]
+        # The nodes take turns, so that a change in the machine's speed affects both.
+        for turn in [0, 1, 1, 0] * (2 * seconds):
+            client = clients[turn]
+            client.http.close()
+            before, deadline = client.node.cpu_seconds(), time.monotonic() + 0.25
             while time.monotonic() < deadline:
                 operation(client, 0)
-                count += 1
-            costs.append((node.cpu_seconds() - before) / count * 1e6)
-    return costs
+                counts[turn] += 1
+            spent[turn] += client.node.cpu_seconds() - before
+    return [cpu / count * 1e6 for cpu, count in zip(spent, counts, strict=True)]
