@@ -129,7 +129,7 @@ impl ApplyContext<'_, '_> {
         // sequence and others restart at 0.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
         self.adopt_copy(&key)?;
-        let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
+        let batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
         let topic = self
             .machine
             .catalog
@@ -154,23 +154,17 @@ impl ApplyContext<'_, '_> {
             return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason).into());
         }
         let base = append(self)?;
-        if batches.is_empty() {
-            self.index_producer(&key[1..])?;
-        }
-        batches.retain(|batch| batch.epoch == epoch);
-        batches.push(Appended {
-            epoch,
-            first,
-            count,
-            base,
-            topic,
-        });
-        batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_RETAINED));
-        self.put(&key, &batches)?;
-        debug_assert!(
-            !self.is_unindexed(&key[1..]),
-            "every producer of a partition is indexed"
-        );
+        self.remember_batch(
+            &key,
+            batches,
+            Appended {
+                epoch,
+                first,
+                count,
+                base,
+                topic,
+            },
+        )?;
         match known {
             Some(known) if known.used == self.machine.time() => return Ok(base),
             Some(_) => {}
@@ -178,6 +172,20 @@ impl ApplyContext<'_, '_> {
         }
         self.record_use(id, caller, is_whole)?;
         Ok(base)
+    }
+
+    fn remember_batch(&mut self, key: &[u8], mut batches: Vec<Appended>, new: Appended) -> Result<(), StateError> {
+        if batches.is_empty() {
+            self.index_producer(&key[1..])?;
+        }
+        debug_assert!(
+            !self.is_unindexed(&key[1..]),
+            "every producer of a partition is indexed"
+        );
+        batches.retain(|batch| batch.epoch == new.epoch);
+        batches.push(new);
+        batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_RETAINED));
+        self.put(key, &batches)
     }
 
     /// Stores a producer of the cluster that hands over.

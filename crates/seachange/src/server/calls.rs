@@ -155,7 +155,7 @@ mod tests {
     #[tokio::test]
     async fn invalid_files_are_rejected_without_quoting_secrets() {
         let (environment, directory) = (environment::real::environment(), tempfile::tempdir().unwrap());
-        let parse = |text: &str| parse(text, directory.path(), &environment).map(|endpoints| endpoints.0.len());
+        let parse = |text: &str| parse(text, directory.path(), &environment).map(|endpoints| endpoints.0().len());
         let table = |url: &str, rest: &str| format!("[a]\nurl = '{url}'\napplications = ['shop']\n{rest}");
         let local = "http://127.0.0.1:1/hunter2";
         assert_eq!(parse(&table(local, "")), Ok(1));

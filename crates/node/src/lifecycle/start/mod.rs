@@ -347,7 +347,6 @@ fn start_handle(
     let (group, clocks) = (applying.group.clone(), applying.clocks.clone());
     let events = Driver::spawn(environment, group, clocks, applied_state.clone(), metrics.clone());
     let (maintenance, log) = (applying.maintenance.clone(), applying.log.clone());
-    let copies = Copies::new(peers.clone(), maintenance, log, applied_state.clone());
     Arc::new(Handle {
         node: peers.node(),
         cluster: peers.cluster(),
@@ -363,7 +362,7 @@ fn start_handle(
         streams: applying.streams.clone(),
         stopping: AtomicBool::new(false),
         maintenance: applying.maintenance.clone(),
-        copies,
+        copies: Copies::new(peers.clone(), maintenance, log, applied_state.clone()),
         leader: leader.clone(),
         vitals: vitals(applying, applied_state, &disk_space),
         disk_space,

@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn formulas_after_separators_are_escaped() {
         let record = members(r#"{"_id":"1","a":"a;=1","b":["; @b"],"c":"c\n=1","d":"d;e"}"#).unwrap();
-        let mut columns = Columns::new(None);
+        let mut columns = Columns::new(None, false);
         columns.observe(&record);
         assert_eq!(
             columns.finish().row(&record),

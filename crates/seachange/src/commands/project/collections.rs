@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use super::Target;
 use super::difference::{Difference, is_lower};
 use super::file::{invalid, read_text};
-use crate::cli::connection::reason;
+
 use crate::commands::documents::api::Collection;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -80,7 +80,7 @@ pub(super) async fn compare<'a>(
         Err(error) if error.code() == Code::NotFound => difference
             .warnings
             .push("the node's release cannot check the rules in advance".to_owned()),
-        Err(error) if error.code().status() < 500 => return Ok(difference.blocked(reason(&error))),
+        Err(client::Error::Problem(problem)) if problem.status < 500 => return Ok(difference.blocked(&problem.detail)),
         Err(error) => return Err(error.into()),
     }
     Ok(difference.with_work(async move {

@@ -71,26 +71,7 @@ impl Declaration {
             partitions: self.partitions.filter(|it| !exists || *it != before.partitions),
             configs: flattened(&self.config),
         };
-        let configs = request
-            .configs
-            .iter()
-            .map(|(name, value)| (name.clone(), Some(value.clone()).filter(|it| !it.is_empty())))
-            .collect();
-        let step = if exists {
-            TopicStep::Alter {
-                partitions: request.partitions,
-                configs,
-            }
-        } else {
-            TopicStep::Create {
-                partitions: request.partitions.unwrap_or(1),
-                configs,
-            }
-        };
-        let change = ChangeTopic {
-            topic: name.to_owned(),
-            step,
-        };
+        let change = change_of(name, &request, exists);
         let after = match change
             .precheck(catalog)
             .and_then(|()| change.outcome(catalog, Index(0)))
@@ -138,4 +119,27 @@ fn deletes_earlier(config: &str, before: &Topic, after: &Topic) -> bool {
         .into_iter()
         .any(|it| it.name == config && is_lower(before.number(it), after.number(it)))
         || config == Config::POLICY.name && (is_added("delete") || is_added("compact"))
+}
+
+fn change_of(name: &str, request: &TopicRequest, exists: bool) -> ChangeTopic {
+    let configs = request
+        .configs
+        .iter()
+        .map(|(name, value)| (name.clone(), Some(value.clone()).filter(|it| !it.is_empty())))
+        .collect();
+    let step = if exists {
+        TopicStep::Alter {
+            partitions: request.partitions,
+            configs,
+        }
+    } else {
+        TopicStep::Create {
+            partitions: request.partitions.unwrap_or(1),
+            configs,
+        }
+    };
+    ChangeTopic {
+        topic: name.to_owned(),
+        step,
+    }
 }
