@@ -249,27 +249,32 @@ test("tables are read-only, and a reader cannot write", async ({ page, startClus
 });
 
 test("rows are filtered by a field and counted", async ({ page, startCluster }) => {
-const cluster = await startCluster();
-await cluster.cli("app", "install", "apps/ledger-1");
-await cluster.shell(`(echo id,owner,balance; seq 10005 | sed 's/.*/k&,Ada,&/') | seachange send ledger open --file -`);
-await open(page, cluster, "/data/ledger/accounts");
-await page.getByLabel("Field filter").fill('{"balance":{"$in":[7,9999]}}');
-await button(page, "Search").click();
-await expect(keys(page)).toHaveText(["k7"]);
-await button(page, "Count matches").click();
-await expect(page.getByText("2 matching rows")).toBeVisible();
-expect(await cluster.shell(await commandIn(page))).toContain("k9999");
-await checkPage(page, "data-filter");
+  const cluster = await startCluster();
+  await cluster.cli("app", "install", "apps/ledger-1");
+  await cluster.shell(
+    `(echo id,owner,balance; seq 10005 | sed 's/.*/k&,Ada,&/') | seachange send ledger open --file -`,
+  );
+  await open(page, cluster, "/data/ledger/accounts");
+  await page.getByLabel("Field filter").fill('{"balance":{"$in":[7,9999]}}');
+  await button(page, "Search").click();
+  await expect(keys(page)).toHaveText(["k7"]);
+  await button(page, "Count matches").click();
+  await expect(page.getByText("2 matching rows")).toBeVisible();
+  expect(await cluster.shell(await commandIn(page))).toContain("k9999");
+  await checkPage(page, "data-filter");
 });
 
 test("an edit keeps only an explicit expiry time", async ({ page, startCluster }) => {
-const cluster = await startCluster();
-await cluster.request("PUT", BOOKS, { expire_after_ms: 3_600_000 });
-for (const [id, query] of [["ruled", ""], ["explicit", "?expires_at_ms=9000000000000"]]) {
-await cluster.request("PUT", `${BOOKS}/documents/${id}${query}`, {});
-await open(page, cluster, `/data/documents/books/row?key=${id}`);
-await button(page, "Edit").click();
-await expect(page.getByLabel("Keep the expiry time")).toBeChecked({ checked: id === "explicit" });
-await page.keyboard.press("Escape");
-}
+  const cluster = await startCluster();
+  await cluster.request("PUT", BOOKS, { expire_after_ms: 3_600_000 });
+  for (const [id, query] of [
+    ["ruled", ""],
+    ["explicit", "?expires_at_ms=9000000000000"],
+  ]) {
+    await cluster.request("PUT", `${BOOKS}/documents/${id}${query}`, {});
+    await open(page, cluster, `/data/documents/books/row?key=${id}`);
+    await button(page, "Edit").click();
+    await expect(page.getByLabel("Keep the expiry time")).toBeChecked({ checked: id === "explicit" });
+    await page.keyboard.press("Escape");
+  }
 });

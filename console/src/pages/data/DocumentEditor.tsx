@@ -111,9 +111,9 @@ export function DocumentEditor({ source, target }: EditorProps): ReactNode {
   // A change of the collection's rule moves the expiry time without changing the ETag, so prefer the latest read.
   const isLatest = replaced !== undefined && replaced.meta?.etag === target?.row?.meta?.etag;
   const meta = (isLatest ? target?.row : (replaced ?? base))?.meta;
-const storedExpiryMs = meta?.expires_at_ms;
-// Writing the rule's own deadline would make it explicit, and detach the document from the rule.
-const keepsExpiry = draft?.keepsExpiry ?? !meta?.expires_by_rule;
+  const storedExpiryMs = meta?.expires_at_ms;
+  // Writing the rule's own deadline would make it explicit, and detach the document from the rule.
+  const keepsExpiry = draft?.keepsExpiry ?? !meta?.expires_by_rule;
   // A document that is created again must not inherit the time at which it expired.
   const expiryMs = storedExpiryMs != null && (replaced || storedExpiryMs > nodeNow()) ? storedExpiryMs : undefined;
   const write: Write = {

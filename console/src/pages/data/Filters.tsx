@@ -30,7 +30,8 @@ export function Filters({ source, scan }: { source: Source; scan: Scan }): React
       <input
         className="mono"
         spellCheck={false}
-        value={bounds[name]} placeholder={placeholder}
+        value={bounds[name]}
+        placeholder={placeholder}
         disabled={isSingleKey && name !== "equals"}
         onChange={({ target }) => setTyped({ over: appliedId, bounds: { ...bounds, [name]: target.value } })}
       />
@@ -69,7 +70,7 @@ export function Filters({ source, scan }: { source: Source; scan: Scan }): React
       {input("prefix", "Prefix")}
       {input("start", "Start (inclusive)")}
       {input("end", "End (exclusive)")}
-{input("filter", "Field filter", '{"year":{"$gte":1960}}')}
+      {input("filter", "Field filter", '{"year":{"$gte":1960}}')}
       <Button type="submit" icon={Search}>
         Search
       </Button>

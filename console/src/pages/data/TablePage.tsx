@@ -60,10 +60,17 @@ function Browser({ source, scan, onFirstKey }: BrowserProps): ReactNode {
             {isPaused ? "Paused" : `Updates every ${formatDuration(pollInterval(page))}`}
             {page && ` · ${plural(page.rows.length, "row")} at log index ${formatCount(page.index)}`}
           </span>
-{isFiltered(scan) && (scan.index !== undefined || scan.equals === undefined) && <MatchCount source={source} scan={scan} />}</div><Pager source={source} scan={scan} page={page} />
+          {isFiltered(scan) && (scan.index !== undefined || scan.equals === undefined) && (
+            <MatchCount source={source} scan={scan} />
+          )}
+        </div>
+        <Pager source={source} scan={scan} page={page} />
       </div>
       <Loaded query={query}>
-        {({ rows, next }) => rows.length === 0 && next !== undefined ? <Empty icon={SearchX} title="No match so far. The next page searches further rows" /> : rows.length === 0 ? (
+        {({ rows, next }) =>
+          rows.length === 0 && next !== undefined ? (
+            <Empty icon={SearchX} title="No match so far. The next page searches further rows" />
+          ) : rows.length === 0 ? (
             <NoRows source={source} scan={scan} />
           ) : (
             <RowGrid source={source} index={scan.index} rows={rows} />

@@ -38,8 +38,8 @@ export interface Scan {
   prefix?: string;
   start?: string;
   end?: string;
-/** Conditions on fields, as JSON. */
-filter?: string;
+  /** Conditions on fields, as JSON. */
+  filter?: string;
   reverse?: boolean;
   cursor?: string;
   limit: number;

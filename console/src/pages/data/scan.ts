@@ -15,7 +15,8 @@ export function scanOfSearch(search: URLSearchParams): Scan {
     equals: text("equals"),
     prefix: text("prefix"),
     start: text("start"),
-    end: text("end"), filter: text("filter"),
+    end: text("end"),
+    filter: text("filter"),
     reverse: search.has("reverse"),
     cursor: text("cursor"),
     limit: PAGE_SIZES.find((size) => String(size) === search.get("limit")) ?? PAGE_SIZE_DEFAULT,
@@ -46,7 +47,11 @@ export function isFiltered({ equals, prefix, start, end, filter }: Scan): boolea
  * Returns the command that prints the page whose first key is `first`. The CLI has no cursors, so if `--start` cannot
  * select a later page, the command prints all pages.
  */
-export function scanCommand({ app, table, rules }: Pick<Source, "app" | "table" | "rules">, scan: Scan, first?: Key): string {
+export function scanCommand(
+  { app, table, rules }: Pick<Source, "app" | "table" | "rules">,
+  scan: Scan,
+  first?: Key,
+): string {
   if (scan.index === undefined && scan.equals !== undefined) {
     return getCommand({ app, table }, scan.equals);
   }
@@ -58,8 +63,13 @@ export function scanCommand({ app, table, rules }: Pick<Source, "app" | "table" 
   // With `=`, a value can start with a hyphen.
   const flags = names.map((name) => bounds[name] !== undefined && `--${name}=${bounds[name]}`);
   const extent = isFirstPage || start !== undefined ? ["--limit", String(scan.limit)] : "--all";
-  const subject = scan.filter === undefined ? ["scan", app, table] : rules ? ["collection", "find", table, scan.filter] : ["scan", app, table, "--filter", scan.filter];
-return cli(subject, flags, scan.reverse && "--reverse", extent);
+  const subject =
+    scan.filter === undefined
+      ? ["scan", app, table]
+      : rules
+        ? ["collection", "find", table, scan.filter]
+        : ["scan", app, table, "--filter", scan.filter];
+  return cli(subject, flags, scan.reverse && "--reverse", extent);
 }
 
 export function getCommand({ app, table }: Pick<Source, "app" | "table">, key: string, ...flags: string[]): string {
