@@ -63,7 +63,8 @@ impl<T: Clone, const N: usize> Watched<T, N> {
     }
 
     /// Sets the minimum interval between checks of the files.
-    pub(crate) fn with_interval(self, interval: Duration) -> Self {
+    #[must_use]
+    pub fn with_interval(self, interval: Duration) -> Self {
         Watched { interval, ..self }
     }
 

@@ -115,9 +115,9 @@ impl Sender {
 
     async fn send_repeatable(&self, job: &Job) -> Result<CallResult, Retry> {
         let received = timeout(&self.environment, job.timeout, self.exchange(job)).await;
-        let (received, was_resent) = received.map_err(|_| TIMED_OUT)??;
+        let received = received.map_err(|_| TIMED_OUT)??;
         let status = received.response.status;
-        if job.endpoint.retries(status) || status == 409 && self.may_be_in_progress(job, was_resent) {
+        if job.endpoint.retries(status) || status == 409 && self.may_be_in_progress(job) {
             let delay = received.retry_after(self.environment.clock.wall_ms());
             let delay = delay.unwrap_or_default().min(RETRY_AFTER_MAX);
             return Err(Retry(format!("the endpoint responded with status {status}"), delay));
@@ -126,26 +126,21 @@ impl Sender {
         Ok(CallResult::Response { response })
     }
 
-    fn may_be_in_progress(&self, job: &Job, was_resent: bool) -> bool {
+    fn may_be_in_progress(&self, job: &Job) -> bool {
         let now = self.environment.clock.now();
-        let since = self.calls.schedule.lock().record_conflict(job.call.id, was_resent, now);
+        let since = self.calls.schedule.lock().record_conflict(job.call.id, now);
         since.is_some_and(|since| now - since < CONFLICT_TIME_MIN.max(2 * job.endpoint.timeout))
     }
 
     /// Sends the request over an idle connection, or over a new one if there is none or if it fails. The server may have
-    /// just closed an idle connection. Also returns whether both were used.
-    async fn exchange(&self, job: &Job) -> Result<(Received, bool), Error> {
-        let idle = self.take_idle(job);
-        let had_idle = idle.is_some();
-        if let Some(connection) = idle
+    /// just closed an idle connection.
+    async fn exchange(&self, job: &Job) -> Result<Received, Error> {
+        if let Some(connection) = self.take_idle(job)
             && let Ok(received) = self.exchange_on(connection, job).await
         {
-            return Ok((received, false));
+            return Ok(received);
         }
-        Ok((
-            self.exchange_on(Connection::open(&job.endpoint).await?, job).await?,
-            had_idle,
-        ))
+        self.exchange_on(Connection::open(&job.endpoint).await?, job).await
     }
 
     fn take_idle(&self, job: &Job) -> Option<Connection> {
@@ -157,6 +152,7 @@ impl Sender {
     }
 
     async fn exchange_on(&self, mut connection: Connection, job: &Job) -> Result<Received, Error> {
+        self.calls.schedule.lock().count_request(job.call.id);
         let received = connection.exchange(job.call.id, &job.request).await?;
         if !received.response.is_truncated && !job.request.at_most_once {
             let (endpoint, now) = (job.request.endpoint.clone(), self.environment.clock.now());

@@ -155,11 +155,11 @@ async fn receive(response: hyper::Response<hyper::body::Incoming>, request: &Req
         is_truncated,
     };
     // An application that negotiates or inspects the coding also decodes it.
-    let is_raw = request.headers.keys().chain(&request.response_headers).any(|name| {
-        ["accept-encoding", "content-encoding"]
+    let is_raw = request.headers.keys().any(|it| is_same_header(it, "accept-encoding"))
+        || request
+            .response_headers
             .iter()
-            .any(|it| is_same_header(it, name))
-    });
+            .any(|it| is_same_header(it, "content-encoding"));
     if let Some(coding) = head.headers.get(header::CONTENT_ENCODING).filter(|_| !is_raw) {
         content_coding::decode(coding.as_bytes(), &mut response);
     }

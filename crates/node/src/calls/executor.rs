@@ -16,7 +16,7 @@ use tracing::debug;
 
 use super::attempt::{Job, Sender};
 use super::schedule::{Access, Schedule};
-use super::{Calls, committer, redelivery};
+use super::{Calls, Endpoint, committer, redelivery};
 use crate::background::{LeaderGate, StateWatch};
 use crate::limits::{EXECUTOR_INTERVAL, SUCCESSION_LEASE};
 use crate::pipeline::reads::Readers;
@@ -212,16 +212,22 @@ impl Executor {
             let mut schedule = self.calls.schedule.lock();
             due.iter().for_each(|call| schedule.postpone(call.id, now));
         })?;
-        // Calls may have been paused during the read.
+        // Calls may have been paused, or their endpoint removed, during the read.
         let catalog = self.watch.catalog();
         for (call, stored) in due.iter().zip(stored) {
             let stored = stored.filter(|stored| stored.id == call.id && stored.failure.is_none());
+            let endpoint = stored
+                .as_ref()
+                .and_then(|it| self.calls.endpoints.get(&it.route.endpoint, &call.application));
             match stored {
-                Some(it) if self.access(&catalog, &call.application, &it.route.endpoint) == Access::Held => {
+                Some(it)
+                    if endpoint.is_none()
+                        || self.access(&catalog, &call.application, &it.route.endpoint) == Access::Held =>
+                {
                     self.calls.schedule.lock().postpone(call.id, now);
                 }
                 Some(it) if catalog.holds_calls(&it.route) => self.calls.schedule.lock().hold(call.id, it.route),
-                _ => match stored.and_then(|stored| self.job(&catalog, call, &stored, sender)) {
+                _ => match stored.and_then(|stored| self.job(&catalog, call, &stored, endpoint?, sender)) {
                     // The receiver lives as long as the executor.
                     Some(job) => drop(jobs.send(job)),
                     None => self.calls.schedule.lock().forget(call.id),
@@ -232,9 +238,16 @@ impl Executor {
     }
 
     /// Returns the next attempt of a pending call, or gives up on the call.
-    fn job(&self, catalog: &Catalog, call: &CallRef, stored: &StoredCall, sender: &Sender) -> Option<Job> {
+    fn job(
+        &self,
+        catalog: &Catalog,
+        call: &CallRef,
+        stored: &StoredCall,
+        endpoint: Arc<Endpoint>,
+        sender: &Sender,
+    ) -> Option<Job> {
         let request = Request::parse(&stored.document).ok()?;
-        let endpoint = self.calls.endpoints.get(&request.endpoint, &call.application)?;
+
         let left = Duration::from_millis(stored.deadline.0.saturating_sub(self.clocks.log_time().0));
         let reason = if request.at_most_once && !stored.is_unsent(&catalog.cluster.calls) {
             GaveUp::Interrupted

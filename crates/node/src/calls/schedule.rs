@@ -37,6 +37,8 @@ struct Tracked {
     last_error: Option<String>,
     /// The time of the first response with status 409 that was retried.
     conflict_since: Option<Instant>,
+    /// The number of requests that this leader has begun to send.
+    requests: u32,
 }
 
 /// The calls of one application to one endpoint that wait for an attempt.
@@ -102,6 +104,7 @@ impl Schedule {
     /// Makes a call due now, unless an attempt is in progress. A known call is queued again if an operator retries it.
     pub fn track(&mut self, queued: Queued, now: Instant) {
         let known = self.remove(queued.call.id);
+        let requests = known.as_ref().map_or(0, |it| it.requests);
         let (due, failures, last_error) = match known {
             Some(known) => (known.due.map(|_| now), known.failures, known.last_error),
             None => (Some(now), 0, None),
@@ -112,6 +115,7 @@ impl Schedule {
             failures,
             last_error,
             conflict_since: None,
+            requests,
         });
     }
 
@@ -119,11 +123,17 @@ impl Schedule {
         self.in_progress.values().any(|count| *count > 0)
     }
 
+    pub fn count_request(&mut self, id: CallId) {
+        self.calls
+            .entry(id)
+            .and_modify(|it| it.requests = it.requests.saturating_add(1));
+    }
+
     /// Records a response with status 409, and returns the time of the first one. Returns `None` if the endpoint cannot have received an
-    /// earlier request. `was_resent` says whether this attempt has sent two.
-    pub fn record_conflict(&mut self, id: CallId, was_resent: bool, now: Instant) -> Option<Instant> {
+    /// earlier request.
+    pub fn record_conflict(&mut self, id: CallId, now: Instant) -> Option<Instant> {
         let call = self.calls.get_mut(&id)?;
-        (was_resent || call.failures > 0 || call.queued.sequence < self.inherited_before)
+        (call.requests > 1 || call.queued.sequence < self.inherited_before)
             .then(|| *call.conflict_since.get_or_insert(now))
     }
 

@@ -56,6 +56,12 @@ pub(super) fn open(path: Option<&Path>, environment: &Environment) -> Result<End
         },
     );
     let watched = watched.map_err(|error| error.to_string())?;
+    // A pipe can be read only once.
+    let watched = if path.is_file() {
+        watched
+    } else {
+        watched.with_interval(Duration::MAX)
+    };
     Ok(Endpoints(Arc::new(move || watched.get().0())))
 }
 
