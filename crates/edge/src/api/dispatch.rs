@@ -22,7 +22,7 @@ use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::http::route::RouteMatch;
+use crate::http::route::{RouteMatch, Scope};
 use crate::routing::{cutover_redirect, successor};
 use crate::security::confinement::Confinement;
 use crate::security::route_permission::RequestTarget;
@@ -98,6 +98,9 @@ impl Exchange<'_> {
         headers::check_transfer_coding(request.headers())?;
         successor::require_intended(router, request.headers())?;
         let scope = match self.matched.route {
+            Some(route) if views::is_named(route.pattern, &request) && views::is_local(&self.api, &request) => {
+                Scope::Local
+            }
             Some(route) => route.scope,
             None => TABLE.scope(request.method(), request.uri().path()),
         };

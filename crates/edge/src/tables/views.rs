@@ -100,7 +100,12 @@ pub(crate) async fn open(
         ReadView::default(),
     );
     (view.view, view.index) = (
-        format!("{}-{:x}", api.cluster.status().node.0, opened.id),
+        format!(
+            "{}-{:x}.{}",
+            api.cluster.status().node.0,
+            opened.id,
+            catalog.cluster.id.name()
+        ),
         opened.index.0,
     );
     Ok(Json(view))
@@ -127,6 +132,12 @@ pub(crate) async fn close(api: Api, UrlQuery(parameters): UrlQuery<ViewParameter
 
 pub(crate) fn is_named(pattern: &str, request: &Request) -> bool {
     request.method() != Method::POST && parameter_bytes(request.uri(), "view").is_some() && ROUTES.contains(&pattern)
+}
+
+/// Returns whether this cluster has opened the request's view, and therefore serves it even after a cutover.
+pub(crate) fn is_local(api: &Api, request: &Request) -> bool {
+    parameter_bytes(request.uri(), "view")
+        .is_some_and(|name| name.ends_with(api.cluster.catalog().cluster.id.name().as_bytes()))
 }
 
 /// Makes `api` read the request's view, or returns the response of the member that has it.
@@ -156,6 +167,6 @@ pub(crate) async fn enter(api: &mut Api, request: Request) -> Result<ControlFlow
 }
 
 fn parse(name: &[u8]) -> Option<(NodeId, u64)> {
-    let (node, id) = std::str::from_utf8(name).ok()?.split_once('-')?;
+    let (node, id) = std::str::from_utf8(name).ok()?.split('.').next()?.split_once('-')?;
     Some((NodeId(node.parse().ok()?), u64::from_str_radix(id, 16).ok()?))
 }

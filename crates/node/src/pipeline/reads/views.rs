@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::Instant;
-use machine::{Machine, Pending, Read, ReadError, ReadResponse, ReadView, ReadViews, TimeMs};
+use machine::{Machine, Pending, Read, ReadError, ReadResponse, ReadView, ReadViews};
 use parking_lot::Mutex;
 use store::state::View;
 use tracing::warn;
@@ -18,6 +18,8 @@ use crate::storage::maintenance::Maintenance;
 
 const VIEWS_MAX: usize = 64;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(600);
+/// The idle time after which a view gives way to a new one. An interrupted client leaves its view open.
+const CROWDED_IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The lifetime of a view whose storage engine does not list its files.
 const UNMEASURED_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The obsolete files of all views may total this size, or twice that of the state if that is more.
@@ -29,8 +31,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 struct Frozen {
     machine: Machine,
     rows: Arc<dyn View>,
-    /// The time by which rows count as expired.
-    time: TimeMs,
 }
 
 struct Open {
@@ -135,14 +135,12 @@ impl Views {
     }
 
     async fn freeze(&self) -> Result<Frozen, ReadError> {
-        let time = self.readers.clocks.lower_bound();
         let (_, rows) = self.maintenance.view().await.map_err(unavailable)?;
         self.readers
             .on_reader(move |_| {
                 Ok(Frozen {
                     machine: Machine::load_for_reads(&*rows).map_err(unavailable)?,
                     rows: rows.clone(),
-                    time,
                 })
             })
             .await
@@ -169,6 +167,9 @@ impl ReadViews for Views {
                 Arc::new(self.freeze().await?),
                 self.readers.environment.chance.next_u64(),
             );
+            if self.open.lock().iter().flatten().count() >= VIEWS_MAX {
+                self.remove(|it| self.now() - it.used >= CROWDED_IDLE_TIME_MAX);
+            }
             match self.open.lock().as_mut().ok_or_else(closed)? {
                 open if open.len() < VIEWS_MAX => open.push(Open {
                     id,
@@ -198,10 +199,16 @@ impl ReadViews for Views {
         Box::pin(async move {
             let (frozen, applied) = (self.frozen(id).ok_or_else(closed)?, &self.readers.applied_state.applied);
             let (began, before, is_scan) = (self.now(), applied.get(), !matches!(read, Read::Get { .. }));
+            let live = self.readers.applied_state.catalog();
             let response = self.readers.on_reader(move |reader| {
-                let Frozen { machine, rows, time } = &*frozen;
-                let (value, _) =
-                    machine.read_at(*time, &read, &**rows, &mut reader.applications, &mut reader.converter);
+                // A read in another layout checks permissions, which must be the current ones.
+                let authorized = matches!(read, Read::InLayout { .. }).then(|| {
+                    let mut catalog = machine::Catalog::clone(frozen.machine.catalog());
+                    catalog.cluster.access = live.cluster.access.clone();
+                    Machine::of(catalog, frozen.machine.applied(), frozen.machine.time())
+                });
+                let machine = authorized.as_ref().unwrap_or(&frozen.machine);
+                let value = machine.read(&read, &*frozen.rows, &mut reader.applications, &mut reader.converter);
                 Ok(ReadResponse {
                     index: machine.applied(),
                     value: value?,

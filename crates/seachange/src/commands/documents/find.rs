@@ -103,7 +103,7 @@ impl Search {
             self.freshness.consistency(),
             environment,
             |_, view| {
-                pages.parameters.push(("view", view.map(|it| it.view)));
+                pages.parameters.push(("view", view.ok().map(|it| it.view)));
                 read(pages)
             },
         )

@@ -15,13 +15,13 @@ use crate::cli::output;
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Runs `read` with a view of an application, and with a client that uses it. If the node cannot open a view, this warns and runs
-/// `read` without one.
+/// `read` with the error's code.
 pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
     admin: &Admin,
     application: &str,
     consistency: Consistency,
     environment: &Environment,
-    read: impl FnOnce(Admin, Option<ReadView>) -> F,
+    read: impl FnOnce(Admin, Result<ReadView, Code>) -> F,
 ) -> anyhow::Result<T> {
     let view = match admin.open_view(application, consistency).await {
         Ok(view) => view,
@@ -31,11 +31,12 @@ pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
             } else {
                 reason(&error)
             };
+            let code = error.code();
             let error = explain(error);
             if error.exit == Exit::Unreachable {
                 return Err(error.into());
             }
-            let result = read(admin.clone(), None).await?;
+            let result = read(admin.clone(), Err(code)).await?;
             output::progress(format!(
                 "warning: the rows may reflect different log indexes: {}",
                 output::one_line(&cause)
@@ -43,7 +44,7 @@ pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
             return Ok(result);
         }
     };
-    let result = read(admin.clone().in_view(&view), Some(view.clone())).await;
+    let result = read(admin.clone().in_view(&view), Ok(view.clone())).await;
     timeout(environment, CLOSE_TIME_MAX, pin!(admin.close_view(application, &view)))
         .await
         .ok();

@@ -65,17 +65,29 @@ impl ExportArguments {
     /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        consistently(&admin, &self.app, Consistency::default(), &environment, |admin, _| {
-            self.run_with(admin)
-        })
+        consistently(
+            &admin,
+            &self.app,
+            Consistency::default(),
+            &environment,
+            |admin, view| self.run_with(admin, view.is_err_and(|code| code != Code::NotFound)),
+        )
         .await
     }
 
-    async fn run_with(&self, admin: Admin) -> anyhow::Result<()> {
+    async fn run_with(&self, admin: Admin, is_view_refused: bool) -> anyhow::Result<()> {
         let selection = Selection::fetch(&admin, self).await?;
         warn_if_stale(&admin).await;
         let mut omitted = selection.omissions(&self.app).await;
         omitted.extend(omissions::outside_tables(&admin, &self.app).await);
+        omitted.extend(is_view_refused.then(|| {
+            Omission::new(
+                "consistency",
+                format!("{}:consistency", self.app),
+                None,
+                "a single log index for all rows, because the node cannot open a read view".to_owned(),
+            )
+        }));
         omitted.iter().for_each(|omission| omission.report(self.cluster.json));
         if self.strict {
             omissions::require_accepted(&omitted, &self.exclude)?;
