@@ -91,7 +91,9 @@ impl Table {
             } else {
                 RowNumbers::Absent
             },
-            is_closed: expected.types.is_closed() || expected.hints.is_closed(),
+            is_closed: expected.types.is_closed()
+                || expected.hints.is_closed()
+                || expected.verbatim_bytes_max.is_some() && !expected.types.is_collection(),
             exempt_fields,
             notation: Notation {
                 mark: expected.decimal_mark,
@@ -148,11 +150,18 @@ impl Table {
             return Ok(None);
         };
         if self.row_numbers != RowNumbers::Absent {
+            let has_omitted = self.row_numbers != RowNumbers::Start;
             self.row_numbers = if self.is_header(&row) {
                 RowNumbers::Start
             } else {
                 self.row_numbers.after(row.get(0).unwrap_or_default().trim())
             };
+            if has_omitted && self.row_numbers == RowNumbers::Absent {
+                self.warnings.dropped_cell = Some(format!(
+                    "the rows before line {position} lack the unnamed first column, which counted them until then. To store all of it, repeat the import with --type {}=mixed",
+                    self.columns[0].field
+                ));
+            }
         }
         let content = if row.iter().all(|cell| cell.trim().is_empty()) {
             Err(InvalidPayload::Skipped(Skipped::Empty))
@@ -193,7 +202,7 @@ impl Table {
             }
             // After a filter or a sort, pandas writes the earlier numbers of the rows.
             if at == 0 && is_unnamed && self.is_closed && !column.is_exempt && cell.parse::<u32>().is_ok() {
-                self.warnings.dropped_cell.get_or_insert_with(|| format!("the first column has no name, and the schema allows no further field, so {cell} on line {line} is ignored as a row number"));
+                self.warnings.dropped_cell.get_or_insert_with(|| format!("the first column has no name, and no further field is allowed, so {cell} on line {line} is ignored as a row number"));
                 continue;
             }
             let mut read = if !column.is_json {

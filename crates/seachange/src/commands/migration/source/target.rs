@@ -131,12 +131,17 @@ async fn put_collection(
 
 /// Returns the field types of the command or table that receives the file's rows unchanged.
 pub(super) async fn types(admin: &Admin, arguments: &StartArguments) -> Result<Types, client::Error> {
-    if arguments.key.is_none()
-        || arguments.transform.is_some()
-        || arguments.import.file.ignore_schema
-        || has_collections(arguments)
-    {
+    if arguments.key.is_none() || arguments.transform.is_some() || arguments.import.file.ignore_schema {
         return Ok(Types::default());
+    }
+    if has_collections(arguments) {
+        let all: CollectionList = admin.http().get_json("/v1/collections").await?;
+        let schema = all
+            .collections
+            .into_iter()
+            .find(|it| arguments.tables.contains(&it.name))
+            .and_then(|it| it.rules.schema);
+        return Ok(Types::of_collection(schema.as_ref()));
     }
     let app = admin.app(&arguments.app).await?;
     let Some(version) = active_version(&app) else {
