@@ -13,6 +13,20 @@ const OBJECTS: &str = "\
 async fn destructive_changes_need_the_flag() {
     let ((cluster, _), file) = (cluster(1).await, tempfile::NamedTempFile::new().unwrap());
     let (line, path) = (CommandLine::of(&cluster), file.path().to_str().unwrap());
+    std::fs::write(path, OBJECTS).unwrap();
+    assert_mentions(&line.error(6, "blocked", &["apply", path]), &["administer"]);
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &token,
+        line.ok(&[
+            "access",
+            "bootstrap",
+            "--data",
+            cluster.nodes()[0].data().to_str().unwrap(),
+        ]),
+    )
+    .unwrap();
+    let token = &format!("--token-file={}", token.path().display());
     let mut text = OBJECTS.to_owned();
     for (old, new) in [
         ("", ""),
@@ -25,17 +39,17 @@ async fn destructive_changes_need_the_flag() {
     ] {
         text = text.replace(old, new);
         std::fs::write(path, &text).unwrap();
-        line.error(6, "destructive", &["apply", path]);
-        line.error(5, "differs", &["diff", path, "--allow-destructive"]);
+        line.error(6, "destructive", &["apply", path, token]);
+        line.error(5, "differs", &["diff", path, "--allow-destructive", token]);
         assert_eq!(
-            line.json(&["apply", path, "--allow-destructive"])["differences"][0]["status"],
+            line.json(&["apply", path, "--allow-destructive", token])["differences"][0]["status"],
             "applied"
         );
-        line.ok(&["diff", path]);
+        line.ok(&["diff", path, token]);
     }
     std::fs::write(path, "[topics.first]\n[topics.t]\npartitions = 1").unwrap();
-    line.error(6, "blocked", &["apply", path]);
-    assert_eq!(line.json(&["topic", "list"])["name"], "t");
+    line.error(6, "blocked", &["apply", path, token]);
+    assert_eq!(line.json(&["topic", "list", token])["name"], "t");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,5 +102,7 @@ async fn previous_change_is_finalized_only_as_declared() {
     let late = line.run_json(&[&apply[..], &["--wait=1ms"]].concat());
     late.error(4, "timeout");
     assert_eq!(json_of(&late.out)["differences"][0]["status"], "incomplete");
+    declare(2, "count", "");
+    blocked("version 4");
     line.ok(&["change", "abort", "counter"]);
 }

@@ -10,11 +10,14 @@ use serde::{Deserialize, Deserializer};
 use super::Target;
 use super::difference::Difference;
 use super::file::text_of;
+use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
 use crate::commands::apps::change::finalization_findings;
-use crate::commands::apps::change_progress::{OutputMode, Watch};
+use crate::commands::apps::change_progress::{OutputMode, Watch, stuck};
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::{dry_run, rehearsal, repeated};
+
+const REVERTED: &str = "is not deployed again. Release a fix with a higher version, or use `seachange app upgrade`";
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -71,31 +74,24 @@ pub(super) async fn compare<'a>(
     let (options, mut previous) = (active.map(|_| declared.options()).unwrap_or_default(), None);
     if let Some(app) = &app {
         match already_deployed::find(admin, app, &package).await? {
-Some(AlreadyDeployed::Active(_)) => return Ok(None),
-Some(AlreadyDeployed::InProgress(change)) => {
-difference.details.push(format!("wait for change {}, which is in progress", change.id));
-difference.blockers.extend(repeated::require_options(admin, &change, &options).await.err().map(|it| it.to_string().replace("\n ", ".")));
-return Ok(difference.with_work(async move { repeated::require_options(admin, &wait(change.id, target).await?, &options).await }));
-}
-None if was_reverted(app, version) => return Ok(difference.blocked(format!("version {version} was reverted, and is not deployed again. Release a fix with a higher version, or use `seachange app upgrade`"))),
-None => previous = app.reversible,
-}
-    }
-    for check in dry_run::preview(admin, &package, &options, target.environment)
-        .await?
-        .checks
-    {
-        match check.verdict {
-            Verdict::Refused if previous.is_none() || check.name != "no_other_change" => {
-                difference.blockers.push(check.what)
+            Some(AlreadyDeployed::Active(open)) => {
+                open.inspect(|it| warn_if_unconfirmed(it, target));
+                return competing_change(name, target).await;
             }
-            Verdict::Warning => difference.warnings.push(check.what),
-            Verdict::Refused | Verdict::Met | Verdict::Pending => {}
+            Some(AlreadyDeployed::InProgress(change)) => return Ok(resume(*change, options, difference, target).await),
+            None if app.removed.is_some() => {
+                return Ok(difference.blocked("it was removed. To serve it again, use `seachange app install`"));
+            }
+            None if was_reverted(app, version) => {
+                return Ok(difference.blocked(format!("version {version} was reverted, and {REVERTED}")));
+            }
+            None => previous = app.reversible,
         }
     }
+    check(&package, &options, previous.is_some(), &mut difference, target).await?;
     if let Some(id) = previous.filter(|_| difference.blockers.is_empty()) {
         declared
-            .check_finalization(&admin.change(id).await?, &mut difference, target)
+            .check_finalization(&admin.change(id).await?, &package, &mut difference, target)
             .await?;
     }
     Ok(difference.with_work(async move {
@@ -105,6 +101,72 @@ None => previous = app.reversible,
         }
         wait(package.plan(admin, &options).await?, target).await.map(drop)
     }))
+}
+
+async fn check(
+    package: &Package,
+    options: &PlanOptions,
+    has_previous: bool,
+    difference: &mut Difference<'_>,
+    target: &Target<'_>,
+) -> anyhow::Result<()> {
+    for check in dry_run::preview(&target.admin, package, options, target.environment)
+        .await?
+        .checks
+    {
+        match check.verdict {
+            Verdict::Refused if !has_previous || check.name != "no_other_change" => {
+                difference.blockers.push(check.what)
+            }
+            Verdict::Warning => difference.warnings.push(check.what),
+            Verdict::Refused | Verdict::Met | Verdict::Pending => {}
+        }
+    }
+    Ok(())
+}
+
+async fn resume<'a>(
+    change: ChangeRecord,
+    options: PlanOptions,
+    mut difference: Difference<'a>,
+    target: &'a Target<'a>,
+) -> Option<Difference<'a>> {
+    difference
+        .details
+        .push(format!("wait for change {}, which is in progress", change.id));
+    let conflict = repeated::require_options(&target.admin, &change, &options).await.err();
+    difference.blockers.extend(
+        conflict
+            .or(stuck(&change).map(Into::into))
+            .map(|it| it.to_string().replace("\n ", ".")),
+    );
+    difference.with_work(async move {
+        repeated::require_options(&target.admin, &wait(change.id, target).await?, &options).await
+    })
+}
+
+/// Reports a change that is about to replace the declared version.
+async fn competing_change<'a>(name: &'a str, target: &Target<'_>) -> anyhow::Result<Option<Difference<'a>>> {
+    let mut changes = target.admin.changes().await?.changes.into_iter();
+    let found = changes.find(|it| it.application == name && matches!(it.stage, Stage::Preparing | Stage::Ready));
+    Ok(found.and_then(|it| {
+        Difference::new("application", name, true).blocked(format!(
+            "a change to version {} is in progress: run `seachange change abort {}`",
+            it.to, it.id
+        ))
+    }))
+}
+
+fn warn_if_unconfirmed(change: &ChangeRecord, target: &Target<'_>) {
+    if let Some(by) = change.confirm_by_ms.filter(|_| change.stage == Stage::Switched) {
+        let (name, left) = (
+            &change.application,
+            output::time_left(by, target.environment.clock.wall_ms()),
+        );
+        output::progress(format!(
+            "warning: {name} will be reverted in {left}, unless you run `seachange change confirm {name}`"
+        ));
+    }
 }
 
 /// Only a revert makes a lower version active again.
@@ -128,6 +190,7 @@ async fn wait(change: u64, target: &Target<'_>) -> anyhow::Result<ChangeRecord> 
             matches!(it.stage, Stage::Switched | Stage::Finalized)
         })
         .await
+        .inspect(|it| warn_if_unconfirmed(it, target))
 }
 
 impl Declaration {
@@ -147,6 +210,7 @@ impl Declaration {
     async fn check_finalization(
         &self,
         change: &ChangeRecord,
+        next: &Package,
         difference: &mut Difference<'_>,
         target: &Target<'_>,
     ) -> anyhow::Result<()> {
@@ -157,6 +221,13 @@ impl Declaration {
             .map_or(u64::MAX, |it| it.time_ms);
         let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
         let (id, name) = (change.id, &change.application);
+        let known = target
+            .admin
+            .internal_commands(name)
+            .await?
+            .endpoints
+            .remove(&change.to)
+            .unwrap_or_default();
         let obstacle = match self.finalize_previous_after {
             None => format!("is still open: run `seachange change finalize {name}`, or set finalize_previous_after"),
             Some(_) if change.confirm_by_ms.is_some() => {
@@ -166,6 +237,10 @@ impl Declaration {
                 "must remain revertible for another {}: wait, or finalize it yourself",
                 humantime::format_duration(after - age)
             ),
+            // Only a planned change shows whether every node has an endpoint.
+            Some(_) if next.manifest.endpoints.iter().any(|it| !known.contains(it)) => {
+                "is not finalized for a version with new endpoints: configure them, and finalize it yourself".to_owned()
+            }
             Some(_) => {
                 let (discards, warnings) = finalization_findings(&target.admin, id).await?;
                 difference.details.insert(0, format!("finalize change {id}"));

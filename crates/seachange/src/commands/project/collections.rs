@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::wire::{Code, CollectionChanged, CollectionRules, IndexSpec};
 use client::{HttpRequest, RetryPolicy};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Target;
@@ -123,11 +124,13 @@ fn describe(before: &CollectionRules, after: &CollectionRules, shortens_expiry: 
             );
         }
     }
-    if before.schema != after.schema {
-        difference.add(
-            format!("{} the schema", if after.schema.is_some() { "set" } else { "remove" }),
-            after.schema.is_none(),
-        );
+    match (&before.schema, &after.schema) {
+        (old, new) if old == new => {}
+        (_, None) => difference.add("remove the schema".to_owned(), true),
+        (Some(old), Some(new)) if !extends(old, new) => {
+            difference.add("remove or change parts of the schema".to_owned(), true)
+        }
+        (_, Some(_)) => difference.add("add to the schema".to_owned(), false),
     }
     let has_history = before.versions.or(before.versions_for_ms).is_some_and(|it| it > 0);
     for (rule, old, new, deletes) in [
@@ -152,5 +155,16 @@ fn describe(before: &CollectionRules, after: &CollectionRules, shortens_expiry: 
                 new.is_none() || deletes && is_lower(old, new),
             );
         }
+    }
+}
+
+/// Returns whether `new` has all members and elements of `old`.
+fn extends(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => old
+            .iter()
+            .all(|(name, old)| new.get(name).is_some_and(|new| extends(old, new))),
+        (Value::Array(old), Value::Array(new)) => old.iter().all(|old| new.iter().any(|new| extends(old, new))),
+        _ => old == new,
     }
 }

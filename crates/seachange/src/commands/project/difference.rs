@@ -26,6 +26,9 @@ pub(super) struct Difference<'a> {
     /// The effects that require `--allow-destructive`.
     pub destructive: Vec<String>,
     pub blockers: Vec<String>,
+    /// The permission that the change needs, unless a dry run has checked it.
+    #[serde(skip)]
+    pub permission: Option<String>,
     /// The requests that remove the difference. Only `apply` polls them.
     #[serde(skip)]
     pub work: Option<LocalBoxFuture<'a, anyhow::Result<()>>>,

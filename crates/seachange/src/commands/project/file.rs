@@ -29,13 +29,16 @@ impl Project {
     pub fn read(path: &Path) -> Result<Project, CliError> {
         let path = if path.is_dir() { &path.join(FILE_NAME) } else { path };
         let text = read_text(path)?;
-        let project = toml::from_str(&text).map_err(|error| {
+        let project: Project = toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             invalid(
                 path,
                 format!("line {}: {}", before.matches('\n').count() + 1, error.message()),
             )
         })?;
+        if text.parse::<toml::Table>().is_ok_and(|it| it.is_empty()) {
+            return Err(invalid(path, "it declares nothing"));
+        }
         Ok(Project {
             directory: path.parent().unwrap_or(path).to_owned(),
             ..project

@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use client::Admin;
+use client::wire::AccessAllowed;
 use environment::{Environment, timeout};
 use serde_json::json;
 
@@ -63,6 +64,18 @@ struct Target<'a> {
     admin: Admin,
     flags: &'a ClusterFlags,
     environment: &'a Environment,
+}
+
+impl Target<'_> {
+    /// A failed check leaves the decision to the request itself.
+    async fn is_denied(&self, permission: &str) -> bool {
+        let path = format!("/v1/access/allowed?right={}", client::escape(permission));
+        self.admin
+            .http()
+            .get_json::<AccessAllowed>(&path)
+            .await
+            .is_ok_and(|it| !it.allowed)
+    }
 }
 
 impl DiffArguments {
@@ -150,7 +163,7 @@ impl ApplyArguments {
         let (project, target) = (Project::read(&self.project.file)?, self.project.target(&environment)?);
         let result = async {
             let mut differences = self.project.compare(&project, &target).await?;
-            let applied = self.apply(&mut differences, &environment).await;
+            let applied = self.apply(&mut differences, &target).await;
             applied.and(self.project.print_json(&differences))
         };
         // A closed pipe ends other commands with success, but here it would leave the cluster half changed.
@@ -160,7 +173,16 @@ impl ApplyArguments {
         })
     }
 
-    async fn apply(&self, differences: &mut [Difference<'_>], environment: &Environment) -> anyhow::Result<()> {
+    async fn apply(&self, differences: &mut [Difference<'_>], target: &Target<'_>) -> anyhow::Result<()> {
+        for difference in &mut *differences {
+            if let Some(permission) = &difference.permission
+                && target.is_denied(permission).await
+            {
+                difference.blockers.push(format!(
+                    "it requires a token or certificate with the permission `{permission}`"
+                ));
+            }
+        }
         self.project.require_unblocked(differences)?;
         for difference in differences {
             let Some(work) = difference.work.take() else { continue };
@@ -174,7 +196,9 @@ impl ApplyArguments {
                 )
                 .with_code("timeout")
             };
-            timeout(environment, self.wait, pin!(work)).await.map_err(late)??;
+            timeout(target.environment, self.wait, pin!(work))
+                .await
+                .map_err(late)??;
             difference.status = Status::Applied;
             if !self.project.cluster.json {
                 output::line(format!("applied: {subject}"))?;

@@ -33,6 +33,30 @@ pub(super) async fn compare<'a>(
 }
 
 impl Declaration {
+    fn obstacle(&self, name: &str, current: Option<&RoleRecord>, sets_grants: bool) -> Option<&'static str> {
+        let obstacles = [
+            (
+                !is_name(name),
+                "a name has 1 to 64 characters from a-z 0-9 - _, and starts with a letter",
+            ),
+            (
+                current.is_none() && self.grants.is_none(),
+                "the role does not exist, so it needs grants",
+            ),
+            (
+                sets_grants && current.is_some_and(|it| it.built_in),
+                "the grants of a built-in role cannot be changed",
+            ),
+            (
+                self.holders.iter().flatten().any(|it| it.trim().is_empty()),
+                "a holder is empty",
+            ),
+        ];
+        obstacles
+            .into_iter()
+            .find_map(|(applies, reason)| applies.then_some(reason))
+    }
+
     fn compare<'a>(
         &self,
         name: &'a str,
@@ -40,6 +64,7 @@ impl Declaration {
         target: &'a Target<'a>,
     ) -> Option<Difference<'a>> {
         let mut difference = Difference::new("role", name, current.is_some());
+        difference.permission = Some("administer".to_owned());
         let (old_grants, old_holders) = current
             .map(|it| {
                 (
@@ -59,11 +84,8 @@ impl Declaration {
             None => old_grants.clone(),
         };
         let sets_grants = current.is_none() || grants != old_grants;
-        if !is_name(name) {
-            return difference.blocked("a name has 1 to 64 characters from a-z 0-9 - _, and starts with a letter");
-        }
-        if sets_grants && current.is_some_and(|it| it.built_in) {
-            return difference.blocked("the grants of a built-in role cannot be changed");
+        if let Some(reason) = self.obstacle(name, current, sets_grants) {
+            return difference.blocked(reason);
         }
         let holders = changes(&old_holders, self.holders.as_ref().unwrap_or(&old_holders));
         for (noun, items) in [("grant", &changes(&old_grants, &grants)), ("holder", &holders)] {
@@ -75,15 +97,18 @@ impl Declaration {
             }
         }
         difference.with_work(async move {
-            // A leaving holder must never have the new grants, nor a new holder the old ones.
-            for (holder, _) in holders.iter().filter(|(_, is_added)| !is_added) {
-                target.admin.assign_role(name, holder, false).await?;
+            // A leaving holder must never have the new grants, nor a new holder the old ones. Without new grants, additions come first,
+            // because the caller may need one of them to remain an administrator.
+            let (earlier, later): (Vec<_>, Vec<_>) =
+                holders.into_iter().partition(|(_, is_added)| *is_added != sets_grants);
+            for (holder, is_added) in earlier {
+                target.admin.assign_role(name, &holder, is_added).await?;
             }
             if sets_grants {
                 target.admin.set_role(name, Vec::from_iter(grants)).await?;
             }
-            for (holder, _) in holders.iter().filter(|(_, is_added)| *is_added) {
-                target.admin.assign_role(name, holder, true).await?;
+            for (holder, is_added) in later {
+                target.admin.assign_role(name, &holder, is_added).await?;
             }
             Ok(())
         })

@@ -17,12 +17,11 @@ pub(super) async fn compare<'a>(
     }
     let (mut existing, mut differences) = (target.admin.settings().await?.settings, Vec::new());
     for (name, value) in declared {
-        let name = canonical_name(name)?;
-        let value = parse_value(name, &text_of(value)).map_err(|error| CliError {
-            what: format!("setting {name}: {}", error.what),
-            ..error
-        })?;
+        let name = canonical_name(name).map_err(|error| CliError::failed(error.what, error.remedy))?;
+        let value = parse_value(name, &text_of(value))
+            .map_err(|error| CliError::failed(format!("setting {name}: {}", error.what), ""))?;
         let mut difference = Difference::new("setting", name, true);
+        difference.permission = Some("operate".to_owned());
         let Some(current) = existing.extract_if(.., |it| it.name == name).next() else {
             differences.extend(difference.blocked("the file sets it twice, or the cluster's release does not have it"));
             continue;

@@ -51,10 +51,18 @@ pub(super) async fn compare<'a>(
             },
         );
     }
-    Ok(declared
+    let mut differences: Vec<_> = declared
         .iter()
         .filter_map(|(name, it)| it.compare(name, existing.iter().find(|it| it.name == *name), &mut catalog, target))
-        .collect())
+        .collect();
+    let streams = target.admin.streams().await?.streams;
+    for taken in differences
+        .iter_mut()
+        .filter(|it| streams.iter().any(|stream| stream.name == it.name))
+    {
+        taken.blockers.push("a stream has that name".to_owned());
+    }
+    Ok(differences)
 }
 
 impl Declaration {
@@ -72,6 +80,7 @@ impl Declaration {
             configs: flattened(&self.config),
         };
         let change = change_of(name, &request, exists);
+        difference.permission = Some(change.required_permission().to_string());
         let after = match change
             .precheck(catalog)
             .and_then(|()| change.outcome(catalog, Index(0)))

@@ -250,7 +250,7 @@ pub fn contact_lost(change: u64, error: client::Error) -> CliError {
 
 /// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
 /// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
-fn stuck(record: &ChangeRecord) -> Option<CliError> {
+pub(crate) fn stuck(record: &ChangeRecord) -> Option<CliError> {
     if !matches!(record.stage, Stage::Preparing | Stage::Ready) {
         return None;
     }
