@@ -15,7 +15,7 @@ use super::connection::{Connection, Error, Received};
 use super::{Calls, Endpoint};
 
 /// The shortest time for which status 409 is taken to mean that an earlier request is still in progress.
-const CONFLICT_TIME_MIN: Duration = Duration::from_secs(60);
+const CONFLICT_TIME_MIN: Duration = Duration::from_secs(300);
 /// The size that is counted for a result besides its response.
 const RESULT_OVERHEAD_BYTES: usize = 4 << 10;
 /// The time after which an unused connection is closed.
@@ -117,7 +117,7 @@ impl Sender {
         let received = timeout(&self.environment, job.timeout, self.exchange(job)).await;
         let received = received.map_err(|_| TIMED_OUT)??;
         let status = received.response.status;
-        if job.endpoint.retries(status) || status == 409 && self.may_be_in_progress(job) {
+        if job.endpoint.retries(status) || status == 409 && self.may_be_in_progress(job, &received) {
             let delay = received.retry_after(self.environment.clock.wall_ms());
             let delay = delay.unwrap_or_default().min(RETRY_AFTER_MAX);
             return Err(Retry(format!("the endpoint responded with status {status}"), delay));
@@ -126,10 +126,12 @@ impl Sender {
         Ok(CallResult::Response { response })
     }
 
-    fn may_be_in_progress(&self, job: &Job) -> bool {
+    fn may_be_in_progress(&self, job: &Job, received: &Received) -> bool {
         let now = self.environment.clock.now();
         let since = self.calls.schedule.lock().record_conflict(job.call.id, now);
-        since.is_some_and(|since| now - since < CONFLICT_TIME_MIN.max(2 * job.endpoint.timeout))
+        since.is_some_and(|since| {
+            received.retry_after(0).is_some() || now - since < CONFLICT_TIME_MIN.max(2 * job.endpoint.timeout)
+        })
     }
 
     /// Sends the request over an idle connection, or over a new one if there is none or if it fails. The server may have

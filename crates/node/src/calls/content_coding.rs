@@ -6,7 +6,9 @@ use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use machine::calls::Response;
 use machine::limits::CALL_RESPONSE_BYTES_MAX;
 
-/// Replaces the body with its content. The body of an unknown coding is unchanged, and a damaged one counts as truncated.
+const CODING_CHARS_MAX: usize = 32;
+
+/// Replaces the body with its content. The body of an unknown coding retains its header, and a damaged one counts as truncated.
 pub(super) fn decode(coding: &[u8], response: &mut Response) {
     let body = &response.body[..];
     let decoder: Box<dyn Read> = match (&coding.to_ascii_lowercase()[..], body) {
@@ -14,7 +16,14 @@ pub(super) fn decode(coding: &[u8], response: &mut Response) {
         (b"deflate", [method, ..]) if method & 0x0f == 8 => Box::new(ZlibDecoder::new(body)),
         // Some servers omit the zlib wrapper (RFC 9110, section 8.4.1.2).
         (b"deflate", [_, ..]) => Box::new(DeflateDecoder::new(body)),
-        _ => return,
+        (b"gzip" | b"x-gzip" | b"identity", _) | (_, []) => return,
+        (unknown, _) => {
+            let name = String::from_utf8_lossy(unknown)
+                .chars()
+                .take(CODING_CHARS_MAX)
+                .collect();
+            return drop(response.headers.insert("content-encoding".to_owned(), name));
+        }
     };
     let mut content = Vec::new();
     let read = decoder
