@@ -36,6 +36,8 @@ async fn importers_read_columns_alike() {
                 r#"{"id":"a","n":"1","m":7}"#,
                 0,
             ),
+            ("id,v\na,\"x\" y\n", &[], r#"{"id":"a","v":"x y"}"#, 1),
+            ("id,v\na,\"x\nb,1\"\n", &[], r#"{"id":"a","v":"x\nb,1"}"#, 1),
             (",id\n0,a\n1,b\n", &[], r#"{"id":"a"}"#, 0),
             (",id\n0,a\n7,b\n", &[], r#"{"column_1":0,"id":"a"}"#, 1),
             (",id\nOhio,a\n", &["--type=column_1=skip"], r#"{"id":"a"}"#, 0),
@@ -59,6 +61,8 @@ async fn importers_read_columns_alike() {
         line.json(&["scan", "counter", "counters", "--count"]),
         json!({"count": 0})
     );
+    std::fs::write(path, "// exported\n{\"id\":1}\n").unwrap();
+    line.fails(5, &[&importers[0][..], &["--dry-run"]].concat());
     std::fs::write(path, "id,n\n7.0,1\n007,2\n").unwrap();
     line.ok(&importers[2]);
     assert_eq!(

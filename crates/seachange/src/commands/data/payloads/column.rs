@@ -71,7 +71,11 @@ impl Column {
     pub fn new(title: String, field: String, options: &ReadOptions, is_export: bool) -> Column {
         let specified = options.overrides.get(&title).or(options.overrides.get(&field)).copied();
         let (declared, is_listed) = (
-            options.types.declared(&title).1,
+            if options.is_key_title(&title) {
+                ColumnType::Inferred
+            } else {
+                options.types.declared(&title).1
+            },
             options.text.contains(&title) || options.text.contains(&field),
         );
         let (text, untyped, is_key) = (
@@ -119,7 +123,7 @@ impl Column {
     /// Checks and records the JSON value of a cell, and returns its final form.
     pub fn accept(&mut self, mut value: String, cell: &str, line: u64) -> Result<String, String> {
         if !value.starts_with('"') && (self.is_text_key || self.is_id && value.contains(['e', 'E'])) {
-            value = Value::from(value).to_string();
+            value = Value::from(if value.starts_with(['t', 'f']) { cell } else { &value }).to_string();
         }
         let name = match value.as_bytes() {
             _ if self.is_json => "json",

@@ -153,6 +153,13 @@ pub struct ReadOptions {
     pub verbatim_bytes_max: Option<usize>,
 }
 
+impl ReadOptions {
+    /// Returns whether `--key` names a whole title, whose suffix is then a part of the field and not a type.
+    fn is_key_title(&self, title: &str) -> bool {
+        !self.types.is_collection() && self.key.as_deref() == Some(title)
+    }
+}
+
 /// A streaming reader of the payloads in a file.
 pub struct Payloads {
     description: String,
@@ -167,6 +174,8 @@ pub struct Payloads {
     may_be_table: bool,
     /// Number of payloads returned so far.
     count: u64,
+    /// The first line that is a JSON object, and the first that is not JSON. `None` if lines need no check.
+    line_kinds: Option<[Option<u64>; 2]>,
 }
 
 enum Reading {
@@ -243,6 +252,7 @@ impl Payloads {
             is_unexpected_text: is_detected && format == Format::Lines && expected.types.requires_object(),
             may_be_table: is_text && expected.has_table_name,
             count: 0,
+            line_kinds: (expected.format != Some(Format::Lines) && types.is_some()).then_some([None; 2]),
         })
     }
 
@@ -295,6 +305,21 @@ impl Payloads {
             Reading::Values(values) => values.next_payload(),
             Reading::Table(table) => table.next_payload(),
         }?;
+        if let (
+            Reading::Lines(_),
+            Some([object, other]),
+            Some(Payload {
+                position,
+                content: Ok(line),
+            }),
+        ) = (&self.reading, &mut self.line_kinds, &payload)
+        {
+            if serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err() {
+                other.get_or_insert(*position);
+            } else if line.trim_ascii_start().starts_with(b"{") {
+                object.get_or_insert(*position);
+            }
+        }
         self.count += u64::from(payload.is_some());
         Ok(payload)
     }
@@ -314,7 +339,7 @@ impl Payloads {
             Reading::Lines(_) if self.may_be_array && self.count == 1 => vec![array.to_owned()],
             Reading::Lines(_) if self.is_unexpected_text => vec![text.to_owned()],
             Reading::Lines(_) if self.may_be_table => vec![table.to_owned()],
-            Reading::Lines(_) | Reading::Values(_) => Vec::new(),
+            Reading::Lines(_) | Reading::Values(_) => Vec::from_iter(self.line_kinds.and_then(|[object, other]| object.and(other)).map(|line| format!("line {line} is not JSON, unlike other lines, and is sent as it is. If that is intended, add --format lines"))),
         }
     }
 }

@@ -59,6 +59,8 @@ impl<R: BufRead> Rows<R> {
             after_cr: false,
             line: lines_before + 1,
             multiline_since: None,
+            stray_quote: None,
+            was_quoted: false,
         };
         let mut builder = csv::ReaderBuilder::new();
         builder.delimiter(dialect.delimiter).has_headers(false).flexible(true);
@@ -66,6 +68,11 @@ impl<R: BufRead> Rows<R> {
             reader: builder.from_reader(normalized),
             lines_before,
         }
+    }
+
+    /// Returns the first line with text after a closing quotation mark.
+    pub(super) fn stray_quote(&self) -> Option<u64> {
+        self.reader.get_ref().stray_quote
     }
 
     /// Returns the next row and the line on which it starts.
@@ -97,6 +104,9 @@ struct Normalized<R> {
     line: u64,
     /// The first line of the current cell, if it spans lines.
     multiline_since: Option<u64>,
+    stray_quote: Option<u64>,
+    /// Whether the current cell has had its closing quotation mark.
+    was_quoted: bool,
 }
 
 impl<R: BufRead> Read for Normalized<R> {
@@ -116,10 +126,13 @@ impl<R: BufRead> Read for Normalized<R> {
             }
             let mut used = 0;
             while let Some(&byte) = input.get(used).filter(|_| written < most) {
-                if let Some(first) = self.multiline_since
-                    && self.syntax != Syntax::Quoted
-                    && ![b'"', b' ', b'\t', b'\r', b'\n', delimiter].contains(&byte)
-                {
+                let is_text = ![b'"', b' ', b'\t', b'\r', b'\n', delimiter].contains(&byte);
+                self.was_quoted =
+                    self.syntax == Syntax::AfterQuote || self.was_quoted && self.syntax == Syntax::Unquoted;
+                if is_text && self.was_quoted {
+                    self.stray_quote.get_or_insert(self.line);
+                }
+                if let Some(first) = self.multiline_since.filter(|_| is_text && self.was_quoted) {
                     // The earlier rows are returned first.
                     if written > 0 {
                         break;

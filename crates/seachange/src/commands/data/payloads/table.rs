@@ -44,6 +44,7 @@ struct Warnings {
     ambiguous_number: Option<String>,
     violation: Option<String>,
     totals: Option<String>,
+    joined_rows: Option<String>,
 }
 
 impl Table {
@@ -53,6 +54,13 @@ impl Table {
         let header = rows.next_row()?.map(|(_, header)| header).unwrap_or_default();
         let titles: Vec<String> = header.iter().map(|title| title.trim().to_owned()).collect();
         let mut fields = expected.types.field_names(&titles);
+        for (title, field) in titles
+            .iter()
+            .zip(&mut fields)
+            .filter(|(title, _)| expected.is_key_title(title))
+        {
+            field.clone_from(title);
+        }
         check_header(&titles, &fields, layout.line, expected)?;
         name_unnamed(&mut fields);
         check_flags(&titles, &fields, expected)?;
@@ -132,7 +140,7 @@ impl Table {
             &warnings.dropped_cell,
             &warnings.ambiguous_number,
             &warnings.violation,
-            &warnings.totals,
+            &warnings.totals, &warnings.joined_rows, &self.rows.stray_quote().map(|line| format!("a cell on line {line} continues after its quotation marks, which are removed. To keep them, quote the whole cell and write them twice")),
         ];
         all.into_iter()
             .flatten()
@@ -171,6 +179,15 @@ impl Table {
         } else if self.is_header(&row) {
             Err(InvalidPayload::Skipped(Skipped::RepeatedHeader))
         } else {
+            if let Some(cell) = row
+                .iter()
+                .find(|cell| self.warnings.joined_rows.is_none() && self.may_join_rows(cell))
+            {
+                self.warnings.joined_rows = Some(format!(
+                    "the cell {} on line {position} looks like several rows: a quotation mark may be unclosed",
+                    excerpt(cell)
+                ));
+            }
             let object = self.object(position, &row);
             let is_totals = object.is_ok() && TOTALS.iter().any(|label| row[0].trim().eq_ignore_ascii_case(label));
             self.warnings.totals =
@@ -178,6 +195,12 @@ impl Table {
             object
         };
         Ok(Some(Payload { position, content }))
+    }
+
+    /// Returns whether a cell has exactly the delimiters of one row for each of its line breaks.
+    fn may_join_rows(&self, cell: &str) -> bool {
+        let expected = cell.matches('\n').count() * (self.columns.len() - 1);
+        expected > 0 && cell.matches(char::from(self.notation.delimiter)).count() == expected
     }
 
     /// Returns whether a row repeats the header, as it does where two files were concatenated.

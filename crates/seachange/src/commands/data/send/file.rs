@@ -142,6 +142,7 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
             let stopped = explain(error);
             return match stopped.exit {
                 Exit::Unreachable => Err(stopped.into()),
+                _ if arguments.dry_run => Err(stopped.into()),
                 _ => Ok(Types::default()),
             };
         }
@@ -149,6 +150,13 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
     let active = active_version(&app);
     let mut commands = active.iter().flat_map(|version| &version.manifest.commands);
     let command = commands.find(|command| command.name == arguments.command);
+    if arguments.dry_run && command.is_none() {
+        return Err(
+            CliError::failed(format!("{} has no command {:?}", arguments.app, arguments.command), "")
+                .with_code("unknown_command")
+                .into(),
+        );
+    }
     let mut schemas = command.iter().flat_map(|command| &command.schemas);
     let schema = schemas.find(|schema| schema.version == arguments.payload_version);
     Ok(schema.map_or_else(Types::default, |schema| Types::of_schema(&schema.schema)))
