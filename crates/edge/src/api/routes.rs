@@ -135,7 +135,7 @@ routes! {
     Serving  Bulk     Data     GET    "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field, Within(Read, "{app}", "{table}");
-    Serving  Bulk     Control  POST   "/v1/apps/{app}/views" => views::open, To(See);
+    Serving  Bulk     Control  POST   "/v1/apps/{app}/views" => views::open, With(Read, "{app}");
     Serving  Bulk     Control  DELETE "/v1/apps/{app}/views" => views::close, To(See);
     Local    Operator Control  POST   "/v1/backup/accept-loss" => backup_jobs::accept_loss, To(Operate);
     Local    Operator Control  GET    "/v1/backup/jobs" => backup_jobs::show, To(See);

@@ -3,7 +3,7 @@
 pub(crate) mod service;
 
 use axum::extract::Request;
-use client::wire::{CallKeys, CallList, CallPauseRequest, CallSummary, CallsChanged, CallsParameters, Code};
+use client::wire::{CallKeys, CallList, CallPauseRequest, CallSummary, CallsParameters, Code};
 use machine::Body;
 use machine::calls::{Action, Pause, Resolve};
 
@@ -15,12 +15,13 @@ use crate::service::{Api, Written};
 problems!(ReadProblems: READ, &[Code::NoLeader, Code::NotLeader, Code::OutcomeUnknown]);
 problems!(ChangeProblems: WRITE, &[Code::NotFound, Code::ChangeRefused]);
 
-/// The response to pausing calls.
+/// The response to retrying, cancelling, pausing or resuming calls.
+// It extends the released type of `client::wire`, which cannot gain fields.
 #[derive(serde::Serialize, utoipa::ToSchema)]
-pub(crate) struct CallsPaused {
+pub(crate) struct CallsChanged {
     /// The log entry that applied the request.
     index: u64,
-    /// Present if no application declares the endpoint.
+    /// Present if no application declares the endpoint that was paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -109,9 +110,9 @@ pub(crate) async fn cancel(
 #[utoipa::path(
     post, path = "/v1/calls/pause", tag = "applications", operation_id = "pause_calls",
     request_body(content = CallPauseRequest, description = "The endpoint, if any.", example = json!({"endpoint": "payments"})),
-    responses((status = 200, description = "The entry that paused them.", body = CallsPaused), ChangeProblems),
+    responses((status = 200, description = "The entry that paused them.", body = CallsChanged), ChangeProblems),
 )]
-pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsPaused>, ApiError> {
+pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsChanged>, ApiError> {
     set_paused(&api, true, request).await
 }
 
@@ -123,7 +124,7 @@ pub(crate) async fn pause(api: Api, request: Request) -> Result<Written<CallsPau
     request_body(content = CallPauseRequest, description = "The endpoint, if any.", example = json!({})),
     responses((status = 200, description = "The entry that resumed them.", body = CallsChanged), ChangeProblems),
 )]
-pub(crate) async fn resume(api: Api, request: Request) -> Result<Written<CallsPaused>, ApiError> {
+pub(crate) async fn resume(api: Api, request: Request) -> Result<Written<CallsChanged>, ApiError> {
     set_paused(&api, false, request).await
 }
 
@@ -140,11 +141,14 @@ async fn resolve(
         action,
         keys,
     });
-    api.commit(request, body, false, |index| CallsChanged::new(index.0))
-        .await
+    api.commit(request, body, false, |index| CallsChanged {
+        index: index.0,
+        warning: None,
+    })
+    .await
 }
 
-async fn set_paused(api: &Api, is_paused: bool, request: Request) -> Result<Written<CallsPaused>, ApiError> {
+async fn set_paused(api: &Api, is_paused: bool, request: Request) -> Result<Written<CallsChanged>, ApiError> {
     let request = api.buffer_json(request, "an endpoint").await?;
     let CallPauseRequest { endpoint, .. } = request.parse_json("{\"endpoint\"}, or {} for all endpoints")?;
     let warning = endpoint
@@ -152,7 +156,7 @@ async fn set_paused(api: &Api, is_paused: bool, request: Request) -> Result<Writ
         .filter(|_| is_paused)
         .and_then(|name| service::unknown_endpoint(&api.cluster.catalog(), name));
     let body = Body::PauseCalls(Pause { endpoint, is_paused });
-    api.commit(request, body, true, |index| CallsPaused {
+    api.commit(request, body, true, |index| CallsChanged {
         index: index.0,
         warning,
     })

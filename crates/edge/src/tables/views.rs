@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use client::HttpRequest;
 use client::wire::{Code, ConsistencyParameter, ReadView};
-use machine::{Action, NodeId, Right};
+use machine::NodeId;
 use serde::Deserialize;
 
 use crate::codes::ApiError;
@@ -69,21 +69,10 @@ pub(crate) async fn open(
     }
     api.read_barrier(consistency).await?;
     let catalog = api.cluster.catalog();
-    let version = catalog
+    catalog
         .active_version(&application)
         .ok_or_else(|| catalog.inactive_read_error(&application))?;
-    let mut permissions = version
-        .manifest
-        .tables
-        .iter()
-        .map(|table| Action::within(Right::Read, &application, &table.name));
-    if !permissions.any(|it| catalog.allows(context.requester.caller.as_ref(), &it)) {
-        api.require(
-            &catalog,
-            &context.requester,
-            &Action::within(Right::Read, &application, "*"),
-        )?;
-    }
+
     if must_serve && catalog.cluster.service.successor().is_some() {
         return Err(ApiError::new(
             Code::Unavailable,

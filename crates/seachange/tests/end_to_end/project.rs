@@ -85,7 +85,7 @@ async fn previous_change_is_finalized_only_as_declared() {
     for (command, rollout, cause) in [
         ("count", "", "finalize_previous_after"),
         ("count", "finalize_previous_after = '1d'", "revertible"),
-        ("other", finalizing, "--allow-breaking"),
+        ("other", finalizing, "commands_dropped"),
     ] {
         declare(3, command, rollout);
         blocked(cause);

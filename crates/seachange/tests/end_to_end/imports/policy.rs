@@ -62,7 +62,7 @@ async fn importers_read_columns_alike() {
         json!({"count": 0})
     );
     std::fs::write(path, "// exported\n{\"id\":1}\n").unwrap();
-    line.fails(5, &[&importers[0][..], &["--dry-run"]].concat());
+    line.error(5, "warnings", &[&importers[0][..], &["--dry-run"]].concat());
     std::fs::write(path, "id,n\n7.0,1\n007,2\n").unwrap();
     line.ok(&importers[2]);
     assert_eq!(
@@ -92,7 +92,7 @@ async fn exports_have_the_named_form() {
         assert_eq!(std::fs::read(&file).unwrap()[0], magic);
         line.ok(&["collection", "import", extension, &file]);
         assert_eq!(
-            line.ok(&["collection", "export", extension]),
+            line.ok(&["collection", "export", extension]).replace("\\u003b", ";"),
             line.ok(&["collection", "export", "rows"])
         );
     }

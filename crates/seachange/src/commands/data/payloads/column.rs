@@ -61,6 +61,8 @@ pub(super) struct Column {
     is_id: bool,
     /// Whether a leading zero would make the column text.
     is_inferred: bool,
+    /// Whether no check rejects a cell of another type.
+    may_mix: bool,
     has_leading_zero: bool,
     /// For each type among the values, their number and a description of the first.
     seen: BTreeMap<&'static str, (u64, String)>,
@@ -116,6 +118,7 @@ impl Column {
             is_id: is_open && is_key && options.types.is_collection(),
             is_inferred,
             has_leading_zero: false,
+            may_mix: is_open,
             seen: BTreeMap::new(),
         }
     }
@@ -171,7 +174,7 @@ impl Column {
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let field = &self.field;
-        let is_mixed = self.seen.len() > 1 && self.specified.is_none() && !self.is_exempt;
+        let is_mixed = self.seen.len() > 1 && self.may_mix;
         let mixed = is_mixed.then(|| {
             let types: Vec<_> = self
                 .seen

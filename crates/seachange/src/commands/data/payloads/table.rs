@@ -503,7 +503,7 @@ mod tests {
     #[test]
     fn dropped_cells_and_totals_cause_warnings() {
         let warnings = |text| warnings(text, &ReadOptions::default()).join("\n");
-        assert!(warnings("a,,b\n1,,2\n1,x,2\n").contains("column 2"));
+        assert!(warnings("a,,b\n1,,2\n1,x,2\n").contains("column_2"));
         assert!(warnings("a,b,c\nx,y,1\nTotal,,1\n,,\n").contains("line 3"));
         assert_eq!(warnings(",a,\n0,1,\n"), "");
         assert_eq!(warnings("a,b\ntotal,1\nx,2\n"), "");

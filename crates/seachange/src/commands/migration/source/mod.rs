@@ -95,13 +95,14 @@ async fn import_file(
         hints: target::types(admin, arguments).await?,
         ..arguments.import.file.options()
     })?;
+
+    let mut found = DryRun::new(&survey);
+    let selection = Selection::of(&file, arguments, &mut found)?;
     survey
         .describe()
         .filter(|_| !arguments.cluster.json)
         .into_iter()
         .for_each(output::progress);
-    let mut found = DryRun::new(&survey);
-    let selection = Selection::of(&file, arguments, &mut found)?;
     if arguments.kafka.dry_run {
         if !target::has_collections(arguments) {
             Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
