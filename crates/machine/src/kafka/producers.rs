@@ -154,17 +154,14 @@ impl ApplyContext<'_, '_> {
             return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason).into());
         }
         let base = append(self)?;
-        self.remember_batch(
-            &key,
-            batches,
-            Appended {
-                epoch,
-                first,
-                count,
-                base,
-                topic,
-            },
-        )?;
+        let appended = Appended {
+            epoch,
+            first,
+            count,
+            base,
+            topic,
+        };
+        self.remember_batch(&key, batches, appended)?;
         match known {
             Some(known) if known.used == self.machine.time() => return Ok(base),
             Some(_) => {}
