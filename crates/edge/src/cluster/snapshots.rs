@@ -34,7 +34,14 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 )]
 pub(crate) async fn create(api: Api, headers: HeaderMap) -> Result<Json<SnapshotRecord>, ApiError> {
     record_backup(&api, &headers, BackupKind::Snapshot).await?;
-    let listing = api.cluster.snapshot().await?;
+    let listing = match api.cluster.snapshot().await {
+        // Like other reads, this one waits for an election.
+        Err(machine::ReadError::Unconfirmed(_)) => {
+            api.read_barrier(machine::Consistency::Linearizable).await?;
+            api.cluster.snapshot().await?
+        }
+        listing => listing?,
+    };
     let files = listing.files.into_iter().map(|file| SnapshotFile {
         name: file.name,
         bytes: file.bytes,
