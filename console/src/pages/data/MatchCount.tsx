@@ -31,7 +31,7 @@ async function countMatches({ app, table, rules }: Source, selection: Selection,
     }
     return total;
   } finally {
-    // The node closes an idle view by itself.
+    // The node closes an idle view automatically.
     await api.delete("/v1/apps/{app}/views", { path: { app }, query: { view } }).catch(() => undefined);
   }
 }

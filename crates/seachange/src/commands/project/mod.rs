@@ -1,4 +1,4 @@
-//! `seachange diff` and `seachange apply`. They keep no state of their own, so an interrupted run is resumed by repeating it.
+//! `seachange diff` and `seachange apply`. They keep no state, so an interrupted run is resumed by repeating it.
 
 mod applications;
 mod collections;
@@ -69,6 +69,10 @@ struct Target<'a> {
 impl Target<'_> {
     /// A failed check leaves the decision to the request itself.
     async fn is_denied(&self, permission: &str) -> bool {
+        // Even a cluster that enforces no permissions has no anonymous administrator.
+        if permission == "administer" && self.admin.access().await.is_ok_and(|it| it.you == machine::ANONYMOUS) {
+            return true;
+        }
         let path = format!("/v1/access/allowed?right={}", client::escape(permission));
         self.admin
             .http()

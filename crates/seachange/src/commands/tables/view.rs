@@ -11,7 +11,7 @@ use crate::cli::connection::{explain, reason};
 use crate::cli::exit::Exit;
 use crate::cli::output;
 
-/// The node closes an idle view by itself, so the command does not wait long for that.
+/// The node closes an idle view automatically, so the command does not wait long for that.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Runs `read` with a view of an application, and with a client that uses it. If the node cannot open a view, this warns and runs

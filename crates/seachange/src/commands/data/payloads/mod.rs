@@ -131,7 +131,7 @@ pub struct ReadOptions {
     pub text: Vec<String>,
     /// The field types from the command's schema.
     pub types: Types,
-    /// The field types of a schema that the cluster checks by itself, and that renames no column.
+    /// The field types of a schema that the cluster enforces, and that renames no column.
     pub hints: Types,
     /// The types that the user has specified, by column.
     pub overrides: BTreeMap<String, column::Override>,
@@ -286,7 +286,7 @@ impl Payloads {
     /// Makes the first pass over the start of the file.
     ///
     /// # Errors
-    /// That part cannot be read.
+    /// The start of the file cannot be read.
     pub fn survey(mut self) -> Result<Survey, Unreadable> {
         while self.text_bytes.load(Ordering::Relaxed) < SURVEY_BYTES && self.next_payload()?.is_some() {}
         Ok(match &self.reading {
