@@ -1,5 +1,6 @@
 import { native, type Key } from "./native.js";
-import { ANYTHING, type Json, type Schema } from "./schema.js";
+import { ANYTHING, s, type Json, type Schema } from "./schema.js";
+import { rowId, trackWrites } from "./writes.js";
 
 export interface Row<T> {
   /** The key as text. If the key is not UTF-8, its invalid bytes are replaced. */
@@ -38,7 +39,7 @@ export interface IndexRange extends Order {
 
 /** The size of a page in runtime/tables.c. */
 const PAGE_BYTES = 32 << 10;
-/** The host charges for rows that do not fit in a page, so later pages are sized by the average row so far. */
+/** The host charges for rows that do not fit in a page, so later pages are sized by the preceding page's rows. */
 const FIRST_PAGE_ROWS = 32;
 const PAGE_ROWS_MAX = 1024;
 
@@ -50,40 +51,77 @@ export function scanKeys<T>(table: string, schema: Schema<T>, range: KeyRange): 
     if (isBefore(start, prefix)) start = prefix;
     if (after !== undefined && (end === undefined || isBefore(after, end))) end = after;
   }
-  return readPages(table, schema, start, end, range);
+  return readPages(table, table, schema, start, end, range);
 }
 
-export function scanIndex<T>(index: string, schema: Schema<T>, range: IndexRange): Generator<Row<T>, void> {
+export function scanIndex<T>(
+  table: string,
+  index: string,
+  schema: Schema<T>,
+  range: IndexRange,
+): Generator<Row<T>, void> {
   const { equals = [], prefix, start, end } = range;
   const filter = ANYTHING.stringify({ equals, prefix, start, end });
-  return readPages(index, schema, filter, filter, range);
+  return readPages(table, `${table}/${index}`, schema, filter, filter, range);
 }
 
+/**
+ * Iterates over a table or one of its indexes. The result is that of reading one row at a time, because a write that
+ * could affect the rest of a page discards it.
+ */
 function* readPages<T>(
+  table: string,
   source: string,
   schema: Schema<T>,
   start: Key,
   end: Key | undefined,
-  order: Order,
+  { limit = Infinity, reverse = false }: Order,
 ): Generator<Row<T>, void> {
-  const { limit = Infinity, reverse = false } = order;
-  let [count, bytes, pageRows] = [0, 0, FIRST_PAGE_ROWS];
-  while (count + 1 <= limit) {
-    const page = native.scan(source, start, end, schema.handle, Math.min(pageRows, limit - count), reverse);
-    if (page === undefined) return;
-    const [rows, next, pageBytes] = page;
-    for (let i = 0; i < rows.length; i += 2) {
-      const key = rows[i] as Key;
-      const document = rows[i + 1] as T;
-      yield typeof key === "string"
-        ? { key, document }
-        : { key: native.fromUtf8(key, false) ?? "", keyBytes: key, document };
+  const writes = trackWrites(table);
+  // The write count at which each row was returned. Only in an index can a write move a row ahead of the iteration.
+  const returned = source === table ? undefined : new Map<string, number>();
+  let rows: unknown[], next: Key, offset: number, id: string;
+  const truncatePage = (written: string) => {
+    if (!returned && written === id) return;
+    writes.listeners.delete(truncatePage);
+    if (offset === rows.length) return;
+    // A page has only the position of its last row.
+    next = native.scan(source, start, end, s.bytes().handle, offset / 2, reverse)?.[1] ?? next;
+    rows.length = offset;
+  };
+  try {
+    for (let pageRows = FIRST_PAGE_ROWS; limit >= 1;) {
+      const page = native.scan(source, start, end, schema.handle, pageRows < limit ? pageRows : limit, reverse);
+      if (page === undefined) return;
+      // Destructuring would cost more fuel than reading a row.
+      rows = page[0];
+      next = page[1];
+      const fetched = rows.length / 2;
+      const countBefore = writes.count;
+      if (fetched > 1) writes.listeners.add(truncatePage);
+      for (offset = 0; offset < rows.length;) {
+        const key = rows[offset++] as Key;
+        const document = rows[offset++] as T;
+        id = typeof key === "string" ? key : rowId(key);
+        if (returned) {
+          if (writes.count > 0 && (writes.last.get(id) ?? 0) > (returned.get(id) ?? Infinity)) continue;
+          returned.set(id, writes.count);
+        }
+        limit--;
+        yield typeof key === "string"
+          ? { key, document }
+          : { key: native.fromUtf8(key, false) ?? "", keyBytes: key, document };
+      }
+      if (reverse) end = next;
+      else start = next;
+      // A loop that has written is likely to write again, and would discard most of a large page.
+      const isDisturbed = fetched > 1 ? !writes.listeners.delete(truncatePage) : writes.count > countBefore;
+      pageRows = isDisturbed
+        ? 1
+        : Math.min(2 * pageRows, PAGE_ROWS_MAX, Math.floor((PAGE_BYTES * fetched) / page[2]) || 1);
     }
-    if (reverse) end = next;
-    else start = next;
-    count += rows.length / 2;
-    bytes += pageBytes;
-    pageRows = Math.max(1, Math.min(PAGE_ROWS_MAX, Math.floor((PAGE_BYTES * count) / bytes)));
+  } finally {
+    writes.listeners.delete(truncatePage);
   }
 }
 

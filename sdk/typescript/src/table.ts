@@ -1,6 +1,7 @@
 import { native, type Key } from "./native.js";
 import { scanIndex, scanKeys, type IndexRange, type KeyRange, type Row } from "./scan.js";
 import { INTEGER, type Schema } from "./schema.js";
+import { beforeWrite } from "./writes.js";
 
 export interface Index {
   /** The indexed fields, most significant first. Each is a JSON pointer with an optional leading slash. */
@@ -94,11 +95,13 @@ export class Table<T, I extends string = string> {
    * that the schema does not declare are preserved. To discard them, delete the row first.
    */
   put(key: Key, document: T): void {
+    beforeWrite(this.name, key);
     native.put(this.name, key, this.schema.handle, document);
   }
 
   /** Deletes a row, if it exists. */
   delete(key: Key): void {
+    beforeWrite(this.name, key);
     native.delete(this.name, key);
   }
 
@@ -110,11 +113,13 @@ export class Table<T, I extends string = string> {
 
   /** Sets the expiry time of a row, in milliseconds since the Unix epoch. */
   expire(key: Key, atMs: number): void {
+    beforeWrite(this.name, key);
     native.put(`/until/${this.name}`, key, INTEGER.handle, atMs);
   }
 
   /** Removes the expiry time of a row. */
   keep(key: Key): void {
+    beforeWrite(this.name, key);
     native.delete(`/until/${this.name}`, key);
   }
 
@@ -122,14 +127,14 @@ export class Table<T, I extends string = string> {
     return native.get(`/until/${this.name}`, key, INTEGER.handle) as number | undefined;
   }
 
-  /** Iterates over rows in key order. Rows are read in pages, so the iteration may not see writes made during it. */
+  /** Iterates over rows in key order. The iteration sees the writes that are made during it. */
   scan(range: KeyRange = {}): Generator<Row<T>, void> {
     return scanKeys(this.name, this.schema, range);
   }
 
-  /** Iterates over rows in the order of an index. */
+  /** Iterates over rows in the order of an index. It skips a row that it has returned and that was written since. */
   index(name: I, range: IndexRange = {}): Generator<Row<T>, void> {
-    return scanIndex(`${this.name}/${name}`, this.schema, range);
+    return scanIndex(this.name, name, this.schema, range);
   }
 }
 

@@ -6,7 +6,7 @@ import { MemoryHost } from "seachange-sdk/testing";
 
 import * as app from "./fixture/app.js";
 import * as shop from "./fixture/shop.js";
-import { INDEX_SCANS, KEY_SCANS, PEOPLE } from "./scans.js";
+import { INDEX_SCANS, KEY_SCANS, LOOPS, PEOPLE } from "./scans.js";
 
 const start = (entry = "app") => new MemoryHost({ project: import.meta.dirname, entry: `fixture/${entry}.ts` });
 const ada = { key: "ada", person: { name: "Ada" } };
@@ -245,3 +245,7 @@ test("Zod validates a payload", () => {
     message: /\/email/,
   });
 });
+
+for (const [name, [code, visited]] of Object.entries(LOOPS)) {
+  test(`loop handles ${name}`, () => assert.deepEqual(start().apply(app.evaluate, code), visited));
+}

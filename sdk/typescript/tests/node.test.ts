@@ -8,7 +8,7 @@ import { parseJson, stringifyJson } from "../src/build/json.js";
 import { generateFiles } from "../src/build/manifest.js";
 import { buildModule } from "../src/build/snapshot.js";
 import { Cluster } from "./cluster.js";
-import { INDEX_SCANS, KEY_SCANS, PEOPLE } from "./scans.js";
+import { INDEX_SCANS, KEY_SCANS, LOOPS, PEOPLE } from "./scans.js";
 
 interface Outcome {
   outcome: string;
@@ -115,6 +115,8 @@ test("scans match those of the MemoryHost", async () => {
   await send(...PEOPLE.map((person): [string, unknown] => ["add", person]));
   for (const [range, keys] of KEY_SCANS) assert.deepEqual(query("by-key", range), keys);
   for (const [range, keys] of INDEX_SCANS) assert.deepEqual(query("by-city", range), keys);
+  for (const [name, [code, visited]] of Object.entries(LOOPS))
+    assert.deepEqual((await evaluate(code)).reply, visited, name);
 });
 
 test("timers, expiry, blobs and configuration work", async () => {

@@ -29,3 +29,54 @@ export const INDEX_SCANS: [typeof byCity.payload.type, string[]][] = [
   [{ prefix: "Lon", limit: 2 }, keys(37, 33)],
   [{ end: "M", limit: 1 }, keys(38)],
 ];
+
+/** Returns code that fills a table with the prices 100 to 139, runs a loop, and returns the prices that it visits. */
+function loop(rows: string, body: string, setup = ""): string {
+  return `(() => {
+    for (const row of [...prices.scan()]) prices.delete(row.keyBytes ?? row.key);
+    for (let price = 100; price < 140; price++) prices.put("k" + price, { price });
+    ${setup};
+    const visited = [];
+    for (const { key, keyBytes, document, document: { price } } of prices.${rows}) { visited.push(price); ${body} }
+    return visited;
+  })()`;
+}
+
+const ALL = Array.from({ length: 40 }, (_, number) => 100 + number);
+const EVEN = ALL.filter((price) => price % 2 === 0);
+const CHEAP = 'index("price", { end: 200 })';
+const RAISE = "prices.put(keyBytes ?? key, { price: price + 10 })";
+const DELETE_NEXT = 'prices.delete("k" + (price + 1))';
+const TAGGED = 'prices.put("t", { price: 1, tags: ["a", "b"] })';
+
+/** Loops that write to the table that they read. */
+export const LOOPS: Record<string, [code: string, visited: number[]]> = {
+  "rewritten rows": [loop(CHEAP, RAISE), ALL],
+  "occasional writes": [loop(CHEAP, `if (price % 5 === 4) ${RAISE}`), ALL],
+  "reverse order": [
+    loop('index("price", { start: 0, reverse: true })', "prices.put(key, { price: price - 10 })"),
+    ALL.toReversed(),
+  ],
+  "a limit": [loop('index("price", { limit: 35 })', RAISE), ALL.slice(0, 35)],
+  "delete and put": [loop(CHEAP, `prices.delete(key); ${RAISE}`), ALL],
+  "keys as bytes": [loop(CHEAP, "prices.put(new TextEncoder().encode(key), { price: price + 10 })"), ALL],
+  "binary keys": [
+    loop(CHEAP, RAISE, "for (const price of [1, 2]) prices.put(Uint8Array.of(250 + price), { price })"),
+    [1, 2, ...ALL],
+  ],
+  "a second declaration": [loop(CHEAP, 'table("prices", s.json()).put(key, { price: price + 10 })'), ALL],
+  "a nested loop": [
+    loop(CHEAP, `for (const row of prices.${CHEAP}) prices.put(row.key, { price: row.document.price + 20 })`),
+    [100, 121, 142, 163, 184],
+  ],
+  "deleted index entries": [loop(CHEAP, DELETE_NEXT), EVEN],
+  "deleted rows": [loop("scan()", `${RAISE}; ${DELETE_NEXT}`), EVEN],
+  "updated rows": [loop("scan({ limit: 3 })", 'prices.put("k102", { price: 7 })'), [100, 101, 7]],
+  "rows that leave the range": [loop(CHEAP, 'prices.put("k" + (price + 1), { price: 500 })'), EVEN],
+  "inserted rows": [
+    loop("scan({ limit: 3 })", 'prices.put("a", { price: 1 }); prices.put("k100a", { price: 2 })'),
+    [100, 2, 101],
+  ],
+  "array elements": [loop('index("tag", { start: "a" })', 'prices.delete("k100")', TAGGED), [1, 1]],
+  "rewritten array elements": [loop('index("tag", { start: "a" })', "prices.put(key, document)", TAGGED), [1]],
+};

@@ -46,6 +46,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/testing/indexes.ts",
     "src/testing/store.ts",
     "src/testing/values.ts",
+    "src/writes.ts",
 ];
 
 #[cfg(test)]
