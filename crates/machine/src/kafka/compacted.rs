@@ -14,6 +14,9 @@ use crate::migration::model::topics::CopiedRecord;
 use crate::state::system::{KAFKA_TABLE, decode};
 use crate::{Catalog, Feature, Offset, StateError, StateRead, TimeMs, variants};
 
+/// The number of records that one entry compacts if it need not read those that they replace. It is frozen with level 4.
+const STEP_RECORDS: usize = 4000;
+
 /// The stored form of a record. The variant number is the format version.
 pub(super) enum Stored {
     First {
@@ -303,7 +306,13 @@ impl ApplyContext<'_, '_> {
             .get(stream)
             .and_then(|extent| extent.compaction_lag_ms(&catalog));
         let is_due = |offset, extent: &Extent| offset < before && extent.is_dirty_for(lag, now, None);
-        self.compact_while(stream, Page::STEP, is_due).map(drop)
+        let rows = if catalog.has(Feature::RecordSummaries) {
+            STEP_RECORDS
+        } else {
+            Page::STEP.rows
+        };
+        self.compact_while(stream, Page { rows, ..Page::STEP }, is_due)
+            .map(drop)
     }
 
     /// Compacts at most one page of records, as long as `is_due` holds. Each record replaces the older record with the
