@@ -51,6 +51,12 @@ impl Declaration {
                 self.holders.iter().flatten().any(|it| it.trim().is_empty()),
                 "a holder is empty",
             ),
+            (
+                name == "admin"
+                    && self.holders.as_ref().is_some_and(BTreeSet::is_empty)
+                    && current.is_some_and(|it| !it.holders.is_empty()),
+                "removing all of its holders could leave the cluster without an administrator",
+            ),
         ];
         obstacles
             .into_iter()
