@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
+import export
 import idle
 import storage
 import throughput
@@ -99,9 +100,15 @@ def migration(options: argparse.Namespace) -> None:
     print_table("Migration from a Kafka port", ["Copied and verified, MB/s", "Peak memory, MiB", "Switch, s"], [row])
 
 
+def export_under_load(options: argparse.Namespace) -> None:
+    row = repeated(options, partial(export.under_load, options.seachange, options.place))
+    columns = ["Transfers per second", "During the export", "Export, s", "Without load, s", "Share of throughput"]
+    print_table("Export of one million accounts, with the exact total", columns, [[*row, f"{row[1] / row[0]:.0%}"]])
+
+
 def main() -> None:
     works = {"produce": produce, "transactions": transactions, "catch-up": catch_up, "restart": restart}
-    works |= {"idle": idle_state, "compacted": compacted, "migration": migration}
+    works |= {"idle": idle_state, "compacted": compacted, "migration": migration, "export": export_under_load}
 
     def path(text: str) -> Path:
         return Path(text).resolve()

@@ -46,7 +46,7 @@ fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
 
 /// Measures how Seachange's own costs scale. `flags` are passed to the benchmark.
 pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
-    if flags.first().is_some_and(|first| first == "idle") {
+    if flags.first().is_some_and(|first| first == "idle" || first == "export") {
         return kafka(root, &[&["--works".to_owned()], flags].concat());
     }
     run_checked(&mut prepare(root, "growth", flags)?, "the benchmark")
