@@ -1,6 +1,6 @@
 import { native, type Key } from "./native.js";
 import { ANYTHING, s, type Json, type Schema } from "./schema.js";
-import { rowId, trackWrites } from "./writes.js";
+import { rowId, stopTracking, trackWrites } from "./writes.js";
 
 export interface Row<T> {
   /** The key as text. If the key is not UTF-8, its invalid bytes are replaced. */
@@ -121,6 +121,7 @@ function* readPages<T>(
         : Math.min(2 * pageRows, PAGE_ROWS_MAX, Math.floor((PAGE_BYTES * fetched) / page[2]) || 1);
     }
   } finally {
+    stopTracking(table, writes);
     writes.listeners.delete(truncatePage);
   }
 }
