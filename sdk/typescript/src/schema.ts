@@ -24,7 +24,9 @@ type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes" | "isOpaque
 interface StandardSchema<T> {
   readonly "~standard": {
     readonly validate: (value: unknown) => StandardResult<T> | Promise<StandardResult<T>>;
-    readonly jsonSchema?: { readonly input: (options: { target: "draft-2020-12" }) => JsonSchema };
+    readonly jsonSchema?: {
+      readonly input: (options: { target: "draft-2020-12"; libraryOptions?: Record<string, unknown> }) => JsonSchema;
+    };
   };
 }
 type StandardIssue = { message: string; path?: readonly (PropertyKey | { key: PropertyKey })[] | undefined };
@@ -268,7 +270,7 @@ export const s = {
       if (result instanceof Promise) throw new TypeError("a schema must validate synchronously");
       return result.issues ? result.issues.map(describeIssue).join("; ") : [result.value];
     };
-    const toJSON = () => ({ ...standard.jsonSchema?.input({ target: "draft-2020-12" }), $schema: undefined });
+    const toJSON = () => ({ ...inputSchema(standard), $schema: undefined });
     const refinement = (value: unknown, isWritten: boolean) =>
       isWritten ? readBack(value, validate) : validate(value);
     const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
@@ -279,6 +281,19 @@ export const s = {
     });
   },
 };
+
+/** The `$comment` of a JSON Schema in which a type that JSON Schema cannot express accepts any value. */
+export const INCOMPLETE = "Some types of this schema have no JSON Schema.";
+
+function inputSchema({ jsonSchema }: StandardSchema<unknown>["~standard"]): JsonSchema | undefined {
+  const target = "draft-2020-12";
+  try {
+    return jsonSchema?.input({ target });
+  } catch {
+    // Without this option, Zod throws for a type such as a date.
+    return { ...jsonSchema?.input({ target, libraryOptions: { unrepresentable: "any" } }), $comment: INCOMPLETE };
+  }
+}
 
 type Validate = (value: unknown) => string | [unknown];
 

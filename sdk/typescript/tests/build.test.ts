@@ -220,3 +220,11 @@ test("declarations become the manifest", () => {
     [{ reply: { type: "boolean" } }, { type: "string", description: "A name" }],
   );
 });
+
+test("payload can have a coerced date", () => {
+  const files = build(
+    'import * as z from "zod"; const payload = s.standard(z.object({ at: z.coerce.date(), note: z.string() }));',
+    'commands: [command("c", { payload, run() {} })]',
+  );
+  assert.match(files.get("manifest.toml") ?? "", /at = \{ *\}, note = \{ type = "string" \}/);
+});

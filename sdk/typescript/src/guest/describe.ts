@@ -1,6 +1,6 @@
 import type { Application, ExpectedDifference, Move } from "../application.js";
 import type { Cast } from "../handler.js";
-import { ANYTHING, type JsonSchema, type Schema } from "../schema.js";
+import { ANYTHING, INCOMPLETE, type JsonSchema, type Schema } from "../schema.js";
 import type { Step } from "../step.js";
 import type { Conversion, Index } from "../table.js";
 
@@ -54,8 +54,10 @@ function operation({
  */
 function rowSchema(schema: Schema<unknown>): { schema: JsonSchema; describesRows: boolean } {
   try {
+    const json = schema.toJSON();
+    if (ANYTHING.stringify(json).includes(INCOMPLETE)) return { schema: {}, describesRows: false };
     // With an optional schema, a row can be empty, which is not JSON.
-    return { schema: schema.toJSON(), describesRows: !schema.isOpaque && !schema.isOptional };
+    return { schema: json, describesRows: !schema.isOpaque && !schema.isOptional };
   } catch {
     // A library throws for a type that JSON Schema cannot express.
     return { schema: {}, describesRows: false };
