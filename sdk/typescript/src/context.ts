@@ -2,7 +2,9 @@ import { encodeCall, type Call } from "./call.js";
 import type { Config } from "./config.js";
 import type { Command } from "./handler.js";
 import { native, type Key } from "./native.js";
-import { INTEGER, s } from "./schema.js";
+import { randomBits } from "./random.js";
+import { s } from "./schema.js";
+import { logTime } from "./time.js";
 
 /** The authenticated client that sent a command. */
 export interface Caller {
@@ -16,7 +18,10 @@ export interface QueryContext {
   readonly timeMs: number;
   /** The index of the log entry. */
   readonly index: bigint;
-  /** Returns 64 pseudorandom bits. Anyone who can read the log can predict them, so do not use them for secrets. */
+  /**
+   * Returns 64 pseudorandom bits. At level 4, clients cannot predict them, but anyone with the log, a data directory or
+   * a backup can. Below level 4, so can anyone who receives one value.
+   */
   random(): bigint;
   /** Returns the value that the deployed manifest has, or the declared value if it has none. */
   config<T>(setting: Config<T>): T;
@@ -54,7 +59,7 @@ export const context: Context = {
     const caller = native.get("/caller", "", CALLER.handle) as typeof CALLER.type | undefined;
     return caller && { name: caller.name, groups: caller.groups ?? [] };
   },
-  random: () => native.randomBits(),
+  random: randomBits,
   config<T>(setting: Config<T>) {
     const value = native.get("/config", setting.name, setting.schema.handle) as T | undefined;
     return value === undefined ? setting.value : value;
@@ -63,11 +68,7 @@ export const context: Context = {
     // The row is the same as that of the Rust SDK, which omits version 1.
     const version = command.version > 1 ? `"version":${command.version},` : "";
     const json = command.payload.stringify(payload) || "null";
-    putJson(
-      "/timers",
-      key,
-      `{${version}"at_ms":${INTEGER.stringify(atMs)},"command":"${command.name}","payload":${json}}`,
-    );
+    putJson("/timers", key, `{${version}"at_ms":${logTime(atMs)},"command":"${command.name}","payload":${json}}`);
   },
   cancel: (key) => native.delete("/timers", key),
   call: (key, call) => putJson("/calls", key, encodeCall(call)),

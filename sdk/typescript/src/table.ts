@@ -1,6 +1,7 @@
 import { native, type Key } from "./native.js";
 import { scanIndex, scanKeys, type IndexRange, type KeyRange, type Row } from "./scan.js";
 import { INTEGER, type Schema } from "./schema.js";
+import { logTime } from "./time.js";
 import { beforeWrite } from "./writes.js";
 
 export interface Index {
@@ -114,7 +115,7 @@ export class Table<T, I extends string = string> {
   /** Sets the expiry time of a row, in milliseconds since the Unix epoch. */
   expire(key: Key, atMs: number): void {
     beforeWrite(this.name, key);
-    native.put(`/until/${this.name}`, key, INTEGER.handle, atMs);
+    native.put(`/until/${this.name}`, key, INTEGER.handle, logTime(atMs));
   }
 
   /** Removes the expiry time of a row. */

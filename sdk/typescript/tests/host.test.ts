@@ -249,3 +249,16 @@ test("Zod validates a payload", () => {
 for (const [name, [code, visited]] of Object.entries(LOOPS)) {
   test(`loop handles ${name}`, () => assert.deepEqual(start().apply(app.evaluate, code), visited));
 }
+
+test("range cannot exceed the index's fields", () => {
+  for (const range of [{ equals: ["Oslo", 1, 2] }, { equals: ["Oslo", 1], start: 2 }])
+    assert.throws(() => start().query(app.byCity, range), { name: "Trap" });
+});
+
+test("fractional times are rounded up", () => {
+  const host = start("shop");
+  host.apply(shop.execute, 'context.schedule("a", 10.25, wake)');
+  assert.equal(host.timers()[0]?.atMs, 11);
+  assert.throws(() => host.apply(shop.execute, 'context.schedule("a", NaN, wake)'), { message: /atMs/ });
+  assert.equal(start().apply(app.evaluate, 'values.putUntil("a", 1, 2e12 + 0.5), values.expiresAt("a")'), 2e12 + 1);
+});

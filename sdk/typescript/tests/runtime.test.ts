@@ -192,3 +192,9 @@ test("console output is logged and limited", () => {
   assert.ok(Buffer.byteLength(host.log.join("\n")) < 8400);
   assert.match(host.log.at(-1) ?? "", /omitted/);
 });
+
+test("console.assert logs only failures", () => {
+  const host = start();
+  host.apply(app.evaluate, 'console.assert(true, "a"), console.assert(false, "b")');
+  assert.deepEqual(host.log, ["Assertion failed: b"]);
+});

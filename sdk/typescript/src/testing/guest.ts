@@ -1,4 +1,6 @@
 // Runs a module against a Store. This is the host's side of docs/reference/wasm-abi.md.
+import { createHash } from "node:crypto";
+
 import { Instance, Trap, type CompiledModule } from "../build/instance.js";
 import type { Description } from "../guest/describe.js";
 import { Refusal } from "../refusal.js";
@@ -57,7 +59,9 @@ export class Guest {
   #instance: Instance;
   #entry: Entry = { timeMs: 0, index: 0n };
   #canWrite = false;
-  #random = 0n;
+  #queries = 0;
+  #seed = "";
+  #draws = 0;
   #effectBytes = 0;
 
   constructor(module: CompiledModule, app: Description, store: Store) {
@@ -67,7 +71,8 @@ export class Guest {
 
   /** Calls an export, and returns the reply. Throws a `Refusal` or a `Trap`. */
   call(name: "apply" | "query" | "migrate", input: Buffer, entry: Entry): Buffer {
-    [this.#entry, this.#random, this.#canWrite] = [entry, entry.index, name === "apply"];
+    [this.#entry, this.#draws, this.#canWrite] = [entry, 0, name === "apply"];
+    this.#seed = `${name} ${name === "query" ? this.#queries++ : entry.index}`;
     this.#effectBytes = 0;
     const instance = this.#instance;
     let output;
@@ -96,7 +101,7 @@ export class Guest {
       (...parameters: [number, number, number, number, number, number, number, number, number, number]) => unknown
     > = {
       get: (table, tableLength, key, keyLength, out, capacity) => {
-        const document = this.#store.get(this.#declared(name(table, tableLength)), bytes(key, keyLength));
+        const document = this.#get(name(table, tableLength), bytes(key, keyLength));
         if (document && document.length <= capacity) this.#instance.memory.set(document, out);
         return BigInt(document?.length ?? -1);
       },
@@ -117,9 +122,14 @@ export class Guest {
         this.#emit(name(stream, streamLength), optional(key, keyLength), bytes(value, length)),
       time: () => BigInt(this.#entry.timeMs),
       index: () => this.#entry.index,
-      random: () => this.#nextRandom(),
+      random: () => this.#nextRandom().readBigUInt64LE(),
     };
     return new Instance(this.#module, imports);
+  }
+
+  #get(table: string, key: Buffer): Buffer | undefined {
+    if (table === "/config" && key.toString() === "/random") return this.#nextRandom();
+    return this.#store.get(this.#declared(table), key);
   }
 
   #declared(table: string): string {
@@ -144,12 +154,9 @@ export class Guest {
       const problem = findCallProblem(this.#app, fieldsOf(document));
       if (problem !== undefined) throw new Trap(`the call is invalid: ${problem}`);
     } else if (table === "/timers") {
-      const { command, at_ms } = fieldsOf(document);
+      const { command } = fieldsOf(document);
       if (!this.#app.commands.some(({ name }) => name === command))
         throw new Trap(`the command ${String(command)} is not listed in the application's commands`);
-      if (Number(at_ms) < 0) throw new Trap("the time of a timer must not be negative");
-    } else if (table.startsWith(expiryOf("")) && Number(document.toString()) < 0) {
-      throw new Trap("an expiry time must not be negative");
     }
   }
 
@@ -187,12 +194,9 @@ export class Guest {
     return BigInt(written);
   }
 
-  /** Returns the next number of SplitMix64, as the Rust SDK's test host does. */
-  #nextRandom(): bigint {
-    let bits = (this.#random = BigInt.asUintN(64, this.#random + 0x9e3779b97f4a7c15n));
-    bits = BigInt.asUintN(64, (bits ^ (bits >> 30n)) * 0xbf58476d1ce4e5b9n);
-    bits = BigInt.asUintN(64, (bits ^ (bits >> 27n)) * 0x94d049bb133111ebn);
-    return bits ^ (bits >> 31n);
+  /** Returns 8 bytes that are the same in every run of a test. */
+  #nextRandom(): Buffer {
+    return createHash("sha256").update(`${this.#seed} ${this.#draws++}`).digest().subarray(0, 8);
   }
 }
 

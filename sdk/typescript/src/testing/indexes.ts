@@ -1,6 +1,7 @@
 // Indexes of in-memory tables. Every lookup sorts all rows, which is slow but simple.
 import { isDeepStrictEqual } from "node:util";
 
+import { Trap } from "../build/instance.js";
 import { parseJson, stringifyJson } from "../build/json.js";
 import type { Index } from "../table.js";
 import type { StoredRow } from "./store.js";
@@ -72,9 +73,19 @@ function matches({ equals, prefix, start, end }: Filter, values: unknown[]): boo
   );
 }
 
+function filterOf(bound: Buffer): Filter | undefined {
+  return bound.toString("latin1", 0, 1) === "{" ? (parseJson(bound.toString()) as Filter) : undefined;
+}
+
+function checkFilter({ fields }: Index, { equals, prefix, start, end }: Filter): void {
+  const count = equals.length + Number([prefix, start, end].some((bound) => bound !== undefined));
+  if (count > fields.length) throw new Trap(`the range restricts ${count} fields, but the index has ${fields.length}`);
+}
+
 /** Returns whether a row satisfies a bound, which is a filter or a position that an earlier scan has returned. */
 function isWithin(row: Position, bound: Buffer, isEnd: boolean): boolean {
-  if (bound.toString("latin1", 0, 1) === "{") return matches(parseJson(bound.toString()) as Filter, row.values);
+  const filter = filterOf(bound);
+  if (filter) return matches(filter, row.values);
   const keyStart = 2 + bound.readUInt16BE();
   const values = parseJson(bound.toString("utf8", 2, keyStart)) as unknown[];
   return comparePositions(row, { values, key: bound.subarray(keyStart) }) < 0 === isEnd;
@@ -82,6 +93,8 @@ function isWithin(row: Position, bound: Buffer, isEnd: boolean): boolean {
 
 /** Returns the rows between two bounds in index order, each with its position in place of its key. */
 export function scanIndex(index: Index, rows: StoredRow[], start: Buffer, end: Buffer): StoredRow[] {
+  const filter = filterOf(start);
+  if (filter) checkFilter(index, filter);
   return rows
     .flatMap((row) => entriesOf(index, row.document).map((values) => ({ ...row, values })))
     .filter((row) => isWithin(row, start, false) && isWithin(row, end, true))

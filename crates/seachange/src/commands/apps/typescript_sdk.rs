@@ -35,6 +35,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/handler.ts",
     "src/index.ts",
     "src/native.ts",
+    "src/random.ts",
     "src/refusal.ts",
     "src/scan.ts",
     "src/schema.ts",
@@ -46,6 +47,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/testing/indexes.ts",
     "src/testing/store.ts",
     "src/testing/values.ts",
+    "src/time.ts",
     "src/writes.ts",
 ];
 
