@@ -8,6 +8,7 @@ import { parseJson, stringifyJson } from "../src/build/json.js";
 import { generateFiles } from "../src/build/manifest.js";
 import { buildModule } from "../src/build/snapshot.js";
 import { Cluster } from "./cluster.js";
+import { inNode, LIBRARY_USES, withPackages } from "./dates.js";
 import { INDEX_SCANS, KEY_SCANS, LOOPS, PEOPLE } from "./scans.js";
 
 interface Outcome {
@@ -19,7 +20,7 @@ interface Outcome {
 }
 
 const cluster = new Cluster();
-const built = buildModule(import.meta.dirname, "fixture/app.ts");
+const built = buildModule(import.meta.dirname, "fixture/packages.ts");
 
 /** Writes the package. All versions have the same module, so the node compiles it only once. */
 function writePackage(changes: Partial<typeof built.description>): string {
@@ -117,6 +118,13 @@ test("scans match those of the MemoryHost", async () => {
   for (const [range, keys] of INDEX_SCANS) assert.deepEqual(query("by-city", range), keys);
   for (const [name, [code, visited]] of Object.entries(LOOPS))
     assert.deepEqual((await evaluate(code)).reply, visited, name);
+});
+
+test("date libraries work within the limits", async () => {
+  for (const code of LIBRARY_USES) {
+    const { reply, detail } = await evaluate(withPackages(code));
+    assert.deepEqual(reply, inNode(code), `${code}: ${detail}`);
+  }
 });
 
 test("timers, expiry, blobs and configuration work", async () => {

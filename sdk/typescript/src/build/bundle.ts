@@ -4,6 +4,7 @@ import { join, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { BuildError } from "./error.js";
+import { featuresOf, INTL_REPLACEMENTS } from "./features.js";
 import { encodeSourceMap } from "./source-map.js";
 
 /** The part of esbuild's API that is used here. esbuild is a dependency of the project, and not of the SDK. */
@@ -35,11 +36,24 @@ function explainBuiltIn(message: Message): Message {
   return { ...message, text, notes: [{ text: remedy }] };
 }
 
-/** Returns the script, its source map in the runtime's format, and the license comments that the script omits. */
-export function bundle(project: string, entry: string): { script: string; sourceMap: Uint8Array; licenses: string } {
+interface Bundle {
+  script: string;
+  /** The source map, in the runtime's format. */
+  sourceMap: Uint8Array;
+  /** The license comments that the script omits. */
+  licenses: string;
+}
+
+export function bundle(project: string, entry: string): Bundle {
+  const plain = bundleWith(project, entry, []);
+  const features = featuresOf(plain.script);
+  return features.length === 0 ? plain : bundleWith(project, entry, features);
+}
+
+function bundleWith(project: string, entry: string, features: string[]): Bundle {
   const esbuild = loadEsbuild(project);
   const contents = `
-    import ${JSON.stringify(join(SOURCES, "guest/globals.ts"))};
+    ${["globals.ts", ...features].map((file) => `import ${JSON.stringify(join(SOURCES, "guest", file))};`).join("")}
     import { serve } from ${JSON.stringify(join(SOURCES, "guest/dispatch.ts"))};
     import app from ${JSON.stringify(resolve(project, entry))};
     serve(app);`;
@@ -54,7 +68,7 @@ export function bundle(project: string, entry: string): { script: string; source
       platform: "browser",
       format: "iife",
       target: "es2022",
-      define: { "process.env.NODE_ENV": '"production"', global: "globalThis" },
+      define: { "process.env.NODE_ENV": '"production"', global: "globalThis", ...INTL_REPLACEMENTS },
       legalComments: "external",
       sourcemap: "external",
       sourcesContent: false,
