@@ -186,6 +186,7 @@ impl Edge {
             watch_turn: Arc::default(),
         });
         collections::upgrade::start(&api);
+        crate::activity::recorder::start(&api, options.observe.resources);
         let context = ConnectionContext::new(server.clone(), &TABLE, Arc::new(api.clone()), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {

@@ -97,7 +97,7 @@ fn from_submit_error(error: &SubmitError) -> ApiError {
             Code::OutcomeUnknown,
             format!(
                 "{reason}; the request may have been applied, or may be applied later: it is safe to retry only if \
-                     it carries a session and sequence number"
+                     it carries an Idempotency-Key, or a session and sequence number"
             ),
         ),
         SubmitError::Overloaded(reason) => ApiError::new(
@@ -205,10 +205,22 @@ fn events_lost(error: &ReadError, next: Offset) -> ApiError {
 /// Converts the failure of a command in the entry at `index`.
 pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
     let error = ApiError::new(from_failure_code(failure.code()), failure.message()).at(index);
-    if matches!(failure, Failure::Structured(cause) if matches!(**cause, Cause::UndeclaredTable { .. })) {
-        return error.with_reason(ErrorBody::UNDECLARED_TABLE);
+    let Failure::Structured(cause) = failure else {
+        return error;
+    };
+    match **cause {
+        Cause::UndeclaredTable { .. } => error.with_reason(ErrorBody::UNDECLARED_TABLE),
+        Cause::KeysFull { .. } => error.with_reason("idempotency_keys_full"),
+        Cause::KeysPaused => error.with_reason("idempotency_keys_paused"),
+        Cause::KeyReused => {
+            // To a client of this header, the code's usual status 409 means that it should retry.
+            let mut error = error.with_reason("idempotency_key_reused");
+            error.0.status = 422;
+            "The Idempotency-Key was used for a different request".clone_into(&mut error.0.title);
+            error
+        }
+        _ => error,
     }
-    error
 }
 
 /// Returns the error for a session that has expired or no longer retains the sequence number.
@@ -261,6 +273,7 @@ pub(crate) fn from_failure_code(code: FailureCode) -> Code {
         FailureCode::SequenceReused => Code::SequenceReused,
         FailureCode::ServedElsewhere => Code::ServedElsewhere,
         FailureCode::PermissionDenied => Code::PermissionDenied,
+        FailureCode::Overloaded => Code::Overloaded,
     }
 }
 

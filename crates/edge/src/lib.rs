@@ -43,7 +43,9 @@ pub use authenticator::AuthOptions;
 pub use limits::Limits;
 pub use server::listener::{Drained, EdgeHandle};
 pub use service::embedded::{CompiledPrograms, Documents, InvalidModule, ModuleCheck, ProgramCheck};
-pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
+pub use telemetry::{
+    Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, MeasureResources, NodeResources, ObserveOptions,
+};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]

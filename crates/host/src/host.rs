@@ -18,6 +18,8 @@ pub struct Host {
     fuel_spent: u64,
     total_fuel_spent: u64,
     logger: GuestLogger,
+    /// The lines that the last command logged.
+    command_lines: String,
 }
 
 /// Code that has been called in the current entry.
@@ -49,6 +51,7 @@ impl Host {
             fuel_spent: 0,
             total_fuel_spent: 0,
             logger: GuestLogger::default(),
+            command_lines: String::new(),
         }
     }
 
@@ -63,6 +66,11 @@ impl Host {
     #[must_use]
     pub fn total_fuel_spent(&self) -> u64 {
         self.total_fuel_spent
+    }
+
+    /// Takes the lines that the last command logged.
+    pub fn take_command_lines(&mut self) -> String {
+        std::mem::take(&mut self.command_lines)
     }
 
     fn live(&mut self, manifest: &Manifest, code: &Code) -> Result<&mut Live, CallError> {
@@ -113,6 +121,9 @@ impl Applications for Host {
         };
         self.logger
             .log(manifest, &call, context.log_index(), context.time(), &diagnostics);
+        if matches!(call, Call::Apply { .. }) {
+            self.command_lines = diagnostics.lines;
+        }
         Ok(outcome)
     }
 

@@ -36,6 +36,7 @@ fn check<T: Codec + PartialEq + Debug>(bytes: &[u8]) -> Result<(), TestCaseError
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: Some(IdempotencyKey {
             session: SessionId(300),
             sequence: Sequence(2),

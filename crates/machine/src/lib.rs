@@ -20,6 +20,7 @@ pub mod members;
 pub mod migration;
 mod outcome;
 mod ports;
+pub mod request_keys;
 mod security;
 mod shared_map;
 mod state;
@@ -46,6 +47,7 @@ pub use apps::model::breaks::Break;
 pub use apps::model::contract::{CommandSchema, Contract, TRANSFORM, Upcast};
 pub use apps::model::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted};
 pub use apps::model::events::{Downcast, EventContract};
+pub use apps::model::random_secret::RandomSecret;
 pub use apps::model::rehearsal::{
     Aspect, DeclaredDifference, Expected, Findings, OpenWindow, ParseExpectedError, Rehearsal, RehearsalPlan, Sample,
     Tally, Window, WindowReport,
@@ -96,6 +98,7 @@ pub use outcome::decision::{Decision, refused};
 pub use outcome::excerpt::truncate_middle;
 pub use outcome::failure::{Cause, Failure, FailureCode, Removed, TransformFailure};
 pub use outcome::reply::{Outcome, Reply};
+pub use ports::activity::{CommandRun, CommandSummary, LoggedLine, RecentCommands};
 pub use ports::calls::{CallAttempts, CallOverview, OldestCall};
 pub use ports::stop::Stop;
 pub use ports::{

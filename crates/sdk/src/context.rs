@@ -118,4 +118,14 @@ impl<'h> Context<'h> {
     pub fn host(&mut self) -> &mut dyn Host {
         &mut *self.host
     }
+
+    /// Returns a number that clients cannot predict, unless they can read the log or a backup. It requires level 2. Below
+    /// level 4, a command receives the predictable numbers of [`Context::random`].
+    pub fn keyed_random(&mut self) -> u64 {
+        let is_supported = self.host.get(CONFIG, b"/random", &mut self.scratch);
+        match self.scratch.first_chunk().filter(|_| is_supported) {
+            Some(bytes) => u64::from_le_bytes(*bytes),
+            None => self.host.random(),
+        }
+    }
 }

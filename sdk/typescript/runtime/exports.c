@@ -146,6 +146,9 @@ EXPORT("abi_version") int abi_version(void) {
     return 1;
 }
 
+// The presence of this export selects the host's keyed generator. It is never called.
+EXPORT("seachange_keyed_random") void keyed_random(void) {}
+
 // The host calls this function first in every call.
 EXPORT("buffer") void *buffer(size_t length) {
     heap_restore();

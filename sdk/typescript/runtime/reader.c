@@ -120,8 +120,14 @@ JSValue read_number(Reader *reader, Kind kind) {
     size_t digits = read_digits(reader, &magnitude);
     bool is_valid = digits == 1 || (digits > 1 && start[is_negative] != '0');
     const uint8_t *integer_end = reader->at;
-    if (skip_byte(reader, '.', '.'))
-        is_valid &= read_digits(reader, &ignored) > 0;
+    if (skip_byte(reader, '.', '.')) {
+        // In JSON Schema, a number with a zero fraction is an integer.
+        const uint8_t *fraction = reader->at;
+        while (kind == KIND_INTEGER && skip_byte(reader, '0', '0'))
+            integer_end = reader->at;
+        read_digits(reader, &ignored);
+        is_valid &= reader->at > fraction;
+    }
     if (skip_byte(reader, 'e', 'E')) {
         skip_byte(reader, '+', '-');
         is_valid &= read_digits(reader, &ignored) > 0;

@@ -2,7 +2,6 @@ import { encodeCall, type Call } from "./call.js";
 import type { Config } from "./config.js";
 import type { Command } from "./handler.js";
 import { native, type Key } from "./native.js";
-import { randomBits } from "./random.js";
 import { s } from "./schema.js";
 import { logTime } from "./time.js";
 
@@ -59,7 +58,7 @@ export const context: Context = {
     const caller = native.get("/caller", "", CALLER.handle) as typeof CALLER.type | undefined;
     return caller && { name: caller.name, groups: caller.groups ?? [] };
   },
-  random: randomBits,
+  random: () => native.randomBits(),
   config<T>(setting: Config<T>) {
     const value = native.get("/config", setting.name, setting.schema.handle) as T | undefined;
     return value === undefined ? setting.value : value;

@@ -100,6 +100,11 @@ test("time and random numbers come from the log", async () => {
   assert.deepEqual([one?.[1], other?.[1]], [true, true]);
 });
 
+test("queries at one index draw different values", async () => {
+  const code = "crypto.randomUUID()";
+  assert.equal(new Set([(await evaluate(code)).reply, query("inspect", code), query("inspect", code)]).size, 3);
+});
+
 test("documented limits hold and cannot be caught", async () => {
   const down = (depth: number) => `(function down(n) { return n && 1 + down(n - 1) })(${depth})`;
   const walk = (depth: number) => `(function walk(n) { return n && [n].map((m) => 1 + walk(m - 1))[0] })(${depth})`;

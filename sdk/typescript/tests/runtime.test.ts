@@ -30,6 +30,7 @@ test("valid JSON is rewritten exactly", () => {
     ["s.number()", "100000000000000000000"],
     ["s.json()", "[1e18,-9007199254740992.0,-0.0,-0]", "[1e+18,-9.007199254740992e+15,0,0]"],
     ["s.union(s.bigint(), s.number())", "1e+18"],
+    ["s.array(s.integer())", "[600.0,-1.000,-0.0]", "[600,-1,0]"],
     ["s.integer()", "-0", "0"],
     ["s.record(s.boolean().nullable())", '{"a":true,"b":null}'],
     [
@@ -69,6 +70,10 @@ test("mismatching JSON is rejected with its path", () => {
     ["s.json()", "[".repeat(200) + "]".repeat(200)],
     ["s.integer()", "9007199254740992"],
     ["s.integer()", "1.5"],
+    ["s.integer()", "1."],
+    ["s.integer()", "1.0e-1"],
+    ["s.integer()", "1.00000000000000000001"],
+    ["s.integer()", "9007199254740992.0"],
     ["s.number()", "9007199254740993"],
     ["s.int64()", "9223372036854775808"],
     ["s.int64()", "-9223372036854775809"],

@@ -1,6 +1,9 @@
 //! `GET /v1/activity`: the counters from which the console draws its charts.
 
+pub(crate) mod commands;
 pub(crate) mod data_requests;
+pub(crate) mod history;
+pub(crate) mod recorder;
 
 use std::time::Duration;
 
@@ -45,11 +48,7 @@ pub(crate) async fn show(
 ) -> (HealthHeaders, Json<Activity>) {
     let (status, catalog) = (api.cluster.status(), api.cluster.catalog());
     let time_ms = api.environment.clock.wall_ms();
-    let nodes = if parameters.local {
-        vec![status.node]
-    } else {
-        status.members.iter().map(|member| member.node).collect()
-    };
+    let nodes = queried_nodes(&status, parameters.local);
     let (api, status, catalog, headers) = (&api, &status, &*catalog, &headers);
     let members = nodes.into_iter().map(|node| async move {
         let counters = if node == status.node {
@@ -61,6 +60,14 @@ pub(crate) async fn show(
     });
     let members = futures::future::join_all(members).await;
     (NO_STORE, Json(Activity::new(time_ms, members)))
+}
+
+fn queried_nodes(status: &Status, is_local: bool) -> Vec<NodeId> {
+    if is_local {
+        vec![status.node]
+    } else {
+        status.members.iter().map(|member| member.node).collect()
+    }
 }
 
 fn own_counters(api: &Api, status: &Status) -> ActivityCounters {

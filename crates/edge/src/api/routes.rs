@@ -17,6 +17,7 @@ use machine::Right::{
 use utoipa::OpenApi;
 
 use super::openapi::{self, docs, errors};
+use crate::activity::{commands as command_activity, history};
 use crate::apps::{
     batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, sessions,
     step_preview, transform_package, usage,
@@ -97,12 +98,14 @@ routes! {
     Metadata Operator Control  GET    "/v1/access/refused" => access::refused, To(Administer);
     Metadata Operator Control  GET    "/v1/access/refused/members" => member_security::rejections, To(Administer);
     Local    Operator Control  GET    "/v1/activity" => activity::show, To(See);
+    Local    Operator Control  GET    "/v1/activity/history" => history::show, To(See);
     Local    Operator Control  GET    "/v1/admission" => admission::show, To(See);
     Local    Operator Control  PUT    "/v1/admission" => admission::set, To(Administer);
     Local    Operator Control  PUT    "/v1/admission/names/{name}" => admission::admit, To(Administer);
     Local    Operator Control  DELETE "/v1/admission/names/{name}" => admission::withdraw, To(Administer);
     Metadata Operator Control  GET    "/v1/apps" => apps::list, To(See);
     Metadata Operator Control  GET    "/v1/apps/{app}" => apps::show, To(See);
+    Metadata Operator Control  GET    "/v1/apps/{app}/activity" => command_activity::summary, To(See);
     Serving  Ordinary Data     POST   "/v1/apps/{app}/blobs" => blobs::store, Within(Send, "{app}", "piece");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/calls" => calls::list, Within(Read, "{app}", "calls");
     Serving  Operator Control  POST   "/v1/apps/{app}/calls/cancel" => calls::cancel, Audited(&With(Change, "{app}"), Operation::CancelCalls);
@@ -111,6 +114,8 @@ routes! {
     Serving  Ordinary Commands POST   "/v1/apps/{app}/commands/{command}" => commands::submit, Command;
     Serving  Operator Control  POST   "/v1/apps/{app}/conversion" => conversion::control, Audited(&With(Change, "{app}"), Operation::ControlConversion);
     Serving  Operator Control  GET    "/v1/apps/{app}/internal-commands" => internal_commands::list, To(See);
+    // Only a grant for all tables matches the name `*`.
+    Serving  Ordinary Control  GET    "/v1/apps/{app}/logs" => command_activity::logs, Within(Read, "{app}", "*");
     Serving  Operator Control  POST   "/v1/apps/{app}/purge" => removal::purge, Audited(&With(Change, "{app}"), Operation::PurgeApplication);
     Serving  Ordinary Data     POST   "/v1/apps/{app}/queries/{query}" => queries::run, Within(Query, "{app}", "{query}");
     Serving  Operator Control  GET    "/v1/apps/{app}/remainders" => remainders::summary, To(See);

@@ -11,6 +11,7 @@ use crate::codes::ApiError;
 use crate::http::error_sets::{CALL, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::media::{self, Media};
+use crate::http::request_key;
 use crate::service::body::BodyOptions;
 use crate::service::{Api, Call, Written, idempotency_key};
 
@@ -39,13 +40,14 @@ impl Parameters for CommandParameters {
 /// Submit a command
 ///
 /// Responds with the application's reply after the command has been applied. Send a non-JSON payload as
-/// `application/octet-stream`. With a session, the request is safe to retry: the same session and sequence number
-/// return the original reply.
+/// `application/octet-stream`. With an `Idempotency-Key`, or with a session and a sequence number, the request is safe to
+/// retry, and a retry returns the original reply.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/commands/{command}", tag = "commands", operation_id = "submit_command",
     params(
         ("command" = String, Path, description = "The command's name.", example = "open"),
         CommandParameters,
+        request_key::KeyHeader,
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the command belongs to."),
         ("Seachange-Sequence" = Option<u64>, Header, description = "The command's sequence number in the session, starting at 1."),
     ),
@@ -65,6 +67,7 @@ pub(crate) async fn submit(
         media::check_media(request.headers(), Media::Json)?;
     }
     let key = idempotency_key(request.headers())?;
+    let request_key = request_key::parse(request.headers())?;
     let expected = BodyOptions {
         bytes_max: machine::limits::COMMAND_BYTES_MAX,
         what: "a command's payload",
@@ -81,6 +84,7 @@ pub(crate) async fn submit(
         payload: request.body.clone(),
         is_json: !is_bytes,
         idempotency_key: key,
+        request_key,
     };
     service::submit(&api, Call { input, request }).await
 }

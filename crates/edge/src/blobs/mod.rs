@@ -49,6 +49,7 @@ pub(crate) async fn store(
     context: RequestContext,
     mut request: Request,
 ) -> Result<Json<Blob>, ApiError> {
+    crate::http::request_key::forbid(request.headers())?;
     // Ignore the session headers. Each upload is a separate blob, independent of the command that later references it.
     for name in [SESSION_HEADER, SEQUENCE_HEADER] {
         request.headers_mut().remove(name);

@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use client::wire::{Blob, Code, CommandOutcome};
 use environment::timeout;
+use machine::request_keys::UPLOAD_CONTENT_BYTES;
 use machine::{Digest, FailureCode, IdempotencyKey, Outcome, Reply, Sequence, upload_name};
 
 use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
+use crate::http::request_key;
 use crate::limits::CHUNK_BYTES;
 use crate::routing::forward::Forward;
 use crate::service::{Api, RequestContext};
@@ -30,11 +32,17 @@ impl Upload {
         let unique = match key {
             Some(key) => {
                 require_own_session(api, application, key, &request).await?;
-                repeatable_id(api, key, &request).await?
+                repeatable_id(api, &format!("{} {}", key.session.0, key.sequence.0), &request).await?
             }
             None => {
                 let random = [(); 2].map(|()| api.environment.chance.next_u64().to_le_bytes());
-                Digest::of(random.as_flattened())
+                let mut id = Digest::of(random.as_flattened());
+                // Apply recognizes a retry by this part of the name.
+                if let Some(key) = request_key::parse(&request.headers)? {
+                    let content = repeatable_id(api, &key, &request).await?;
+                    id.0[..UPLOAD_CONTENT_BYTES].copy_from_slice(&content.0[..UPLOAD_CONTENT_BYTES]);
+                }
+                id
             }
         };
         let bytes = request.body;
@@ -70,17 +78,15 @@ impl Upload {
 
 /// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
 /// must get a different name, because its chunks are stored before its write can be rejected.
-async fn repeatable_id(api: &Api, key: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
+async fn repeatable_id(api: &Api, key: &str, request: &Forward) -> Result<Digest, ApiError> {
     let bytes = request.body.clone();
     let content = api
         .run_on_thread("edge-upload-digest", move || Digest::of(&bytes))
         .await;
     let stopping = "this node is stopping, so the request had no effect. Use another node";
     let content = content.ok_or_else(|| ApiError::new(Code::Unavailable, stopping))?;
-    let (session, sequence, principal) = (key.session.0, key.sequence.0, request.principal());
-    Ok(Digest::of(
-        format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
-    ))
+    let principal = request.principal();
+    Ok(Digest::of(format!("{content} {key} {}", principal.name()).as_bytes()))
 }
 
 /// Rejects an upload in another principal's session before any chunk is stored.
@@ -96,6 +102,7 @@ async fn require_own_session(
 ) -> Result<(), ApiError> {
     let probe = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
+        request_key: None,
         idempotency_key: Some(IdempotencyKey {
             sequence: Sequence(0),
             ..key

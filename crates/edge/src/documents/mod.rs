@@ -28,6 +28,7 @@ use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::headers::JSON_PATCH;
 use crate::http::media::Media;
+use crate::http::request_key::KeyHeader;
 use crate::http::{INDEX_HEADER, consistency, media};
 use crate::service::{Api, RequestContext, Written};
 
@@ -181,7 +182,7 @@ pub(super) async fn versions(
 /// The response body and the `Location` header contain the id.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "create_document",
-    params(DocumentParameters),
+    params(DocumentParameters, KeyHeader),
     request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
         example = json!({"title": "Dune", "author": "Frank Herbert"})),
     responses((status = 201, description = "The document was created.", body = DocumentWritten), WriteProblems),
@@ -204,6 +205,7 @@ pub(super) async fn create(
 #[utoipa::path(
     put, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "put_document",
     params(
+        KeyHeader,
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
         ("If-None-Match" = Option<String>, Header, description = "`*`: write only if the document does not exist."),
@@ -244,6 +246,7 @@ pub(super) async fn put_one(
 #[utoipa::path(
     patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
     params(
+        KeyHeader,
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
     ),
@@ -271,7 +274,7 @@ pub(super) async fn patch_one(
 /// Delete a document
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "delete_document",
-    params(("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags.")),
+    params(KeyHeader, ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags.")),
     responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(
@@ -288,6 +291,7 @@ pub(super) async fn delete_one(
 /// The writes are atomic: either all are applied in one log entry, or none is.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
+    params(KeyHeader),
     request_body(content = DocumentWrites, description = "The writes. At most 1 MiB. More than 5,000 writes may exceed the fuel of one command.", example = json!({"writes": [
         {"how": "replace", "id": "dune", "document": {"title": "Dune"}}, {"how": "delete", "id": "draft"}
     ]})),

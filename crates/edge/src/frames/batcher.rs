@@ -97,6 +97,7 @@ impl CommandBatcher {
 fn request_of(submit: Submit, caller: Option<Arc<Caller>>) -> Request {
     Request {
         caller,
+        request_key: None,
         idempotency_key: submit.claim.map(|idempotency_key| IdempotencyKey {
             session: SessionId(idempotency_key.session),
             sequence: Sequence(idempotency_key.sequence),

@@ -11,6 +11,7 @@ pub(crate) mod json;
 pub(crate) mod media;
 pub(crate) mod path;
 pub(crate) mod problem;
+pub(crate) mod request_key;
 pub(crate) mod route;
 
 use axum::http::{HeaderMap, HeaderName};

@@ -85,7 +85,8 @@ pub(crate) enum BatchForwarded {
 }
 
 /// The request headers that are forwarded to the leader.
-const FORWARDED_REQUEST_HEADERS: [HeaderName; 5] = [
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 6] = [
+    crate::http::request_key::HEADER,
     HeaderName::from_static(SESSION_HEADER),
     HeaderName::from_static(SEQUENCE_HEADER),
     header::CONTENT_TYPE,

@@ -508,6 +508,8 @@ fn is_rejected_unprocessed(response: &Response) -> bool {
         StatusCode::SERVICE_UNAVAILABLE,
         StatusCode::TOO_MANY_REQUESTS,
         StatusCode::PAYLOAD_TOO_LARGE,
+        // A successor below level 4 rejects an `Idempotency-Key` that this cluster has accepted.
+        StatusCode::BAD_REQUEST,
     ]
     .contains(&response.status())
 }

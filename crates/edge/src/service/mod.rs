@@ -25,7 +25,7 @@ use axum::Json;
 use axum::body::to_bytes;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{Code, SEQUENCE_HEADER, SESSION_HEADER};
@@ -37,16 +37,12 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::api::{Api, ApiState, Now};
 pub(crate) use self::rows::{Page, Scan};
 use crate::codes::ApiError;
-use crate::http::{INDEX_HEADER, NUMBER_MAX};
+use crate::http::{INDEX_HEADER, NUMBER_MAX, request_key};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::{Forward, Target};
 
 /// The largest forwarded response that is decoded: a reply of the maximum size, in base64, with its envelope.
 const RESPONSE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
-
-/// A header that is reserved for future use. It is rejected, because ignoring it would imply an idempotency guarantee
-/// that does not exist.
-const IDEMPOTENCY_HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The authenticated client on whose behalf a service performs writes.
 #[derive(Clone)]
@@ -54,6 +50,7 @@ pub(crate) struct RequestContext {
     pub requester: Requester,
     /// Invalid session headers are an error only for a service that uses the session.
     idempotency_key: Result<Option<IdempotencyKey>, ApiError>,
+    request_key: Result<Option<Box<str>>, ApiError>,
     /// The credentials and routing state that every call inherits.
     inherited: Forward,
 }
@@ -73,9 +70,11 @@ impl RequestContext {
         // several calls, so a call inherits neither the sequence number nor the trace.
         inherited.headers.remove(SESSION_HEADER);
         inherited.headers.remove(SEQUENCE_HEADER);
+        inherited.headers.remove(request_key::HEADER);
         RequestContext {
             requester: inherited.principal(),
             idempotency_key: idempotency_key(&parts.headers),
+            request_key: request_key::parse(&parts.headers),
             inherited,
         }
     }
@@ -83,6 +82,11 @@ impl RequestContext {
     /// Returns the session and sequence number that the client sent.
     pub fn idempotency_key(&self) -> Result<Option<IdempotencyKey>, ApiError> {
         self.idempotency_key.clone()
+    }
+
+    /// Returns the `Idempotency-Key` that the client sent.
+    pub fn request_key(&self) -> Result<Option<Box<str>>, ApiError> {
+        self.request_key.clone()
     }
 
     /// Returns whether this cluster handles the request even if another one has taken over.
@@ -107,6 +111,9 @@ impl RequestContext {
         if let Some(key) = encoded.idempotency_key {
             headers.insert(SESSION_HEADER, key.session.0.into());
             headers.insert(SEQUENCE_HEADER, key.sequence.0.into());
+        }
+        if let Some(key) = encoded.request_key {
+            headers.insert(request_key::HEADER, request_key::to_header(&key)?);
         }
         Ok(Call { input, request })
     }
@@ -139,6 +146,7 @@ pub(crate) struct Encoded {
     pub media_type: &'static str,
     pub body: Bytes,
     pub idempotency_key: Option<IdempotencyKey>,
+    pub request_key: Option<Box<str>>,
 }
 
 impl Encoded {
@@ -155,6 +163,7 @@ impl Encoded {
             media_type: "application/json",
             body: body.into(),
             idempotency_key: None,
+            request_key: None,
         })
     }
 }
@@ -207,13 +216,6 @@ impl<T: Serialize> IntoResponse for Written<T> {
 
 /// Parses the idempotency key from the session and sequence headers.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
-    if headers.contains_key(IDEMPOTENCY_HEADER) {
-        return Err(ApiError::malformed(format!(
-            "{IDEMPOTENCY_HEADER} is not supported, so the request had no effect: remove the header; for \
-                 idempotent retries, open a session (POST /v1/sessions) and send {SESSION_HEADER} and \
-                 {SEQUENCE_HEADER}"
-        )));
-    }
     match (headers.get(SESSION_HEADER), headers.get(SEQUENCE_HEADER)) {
         (None, None) => Ok(None),
         (Some(session), Some(sequence)) => Ok(Some(IdempotencyKey {

@@ -3,6 +3,7 @@
 mod clients;
 mod counted;
 mod exporter;
+pub(crate) mod history;
 mod kafka;
 mod metrics;
 mod otlp;
@@ -29,6 +30,7 @@ use trace_store::TraceStore;
 pub(crate) use self::kafka::{KafkaMetrics, Volume};
 pub(crate) use counted::Counted;
 pub use exporter::{Endpoint, InvalidEndpoint};
+pub use history::{MeasureResources, NodeResources};
 pub(crate) use metrics::{EdgeMetrics, RouteMetrics};
 pub(crate) use parent::Parent;
 pub(crate) use sign_ins::SignInFailure;
@@ -47,6 +49,8 @@ pub struct ObserveOptions {
     pub page: Option<ExtraMetrics>,
     /// The source of each entry's stage times.
     pub entry_times: Option<EntryTimesOf>,
+    /// The source of the resource usage in the node's history.
+    pub resources: Option<MeasureResources>,
     /// The duration from which a command is logged as slow, with its stages.
     pub slow_command: Duration,
     /// The sampling rate: one in this many commands is traced. 0 disables sampling.
@@ -62,6 +66,7 @@ impl Default for ObserveOptions {
         ObserveOptions {
             page: None,
             entry_times: None,
+            resources: None,
             slow_command: Duration::from_secs(1),
             trace_one_in: 1000,
             collector: None,
@@ -76,6 +81,7 @@ pub(crate) struct Observer {
     cluster: Arc<dyn Cluster>,
     options: ObserveOptions,
     pub metrics: Arc<EdgeMetrics>,
+    pub history: history::History,
     trace_store: TraceStore,
     commands: AtomicU64,
     slow_log: Rarely,
@@ -112,6 +118,7 @@ impl Observer {
             environment: environment.clone(),
             cluster,
             metrics,
+            history: history::History::default(),
             trace_store: TraceStore::default(),
             commands: AtomicU64::new(0),
             slow_log: Rarely::every(SLOW_LOG_INTERVAL),

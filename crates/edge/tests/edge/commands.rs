@@ -101,7 +101,12 @@ async fn session_is_read_from_headers() {
         &[("Seachange-Sequence", "11")],
         &[("Seachange-Session", "11"), ("Seachange-Sequence", "0")],
         &[("Seachange-Session", "x"), ("Seachange-Sequence", "1")],
-        &[("Idempotency-Key", "x")],
+        &[("Idempotency-Key", "")],
+        &[
+            ("Idempotency-Key", "x"),
+            ("Seachange-Session", "11"),
+            ("Seachange-Sequence", "1"),
+        ],
     ] {
         let response = served.http.call("POST", TRANSFER, headers, b"{}").await;
         assert_eq!(response.problem(), (400, "malformed".into()), "{headers:?}");

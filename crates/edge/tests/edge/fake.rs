@@ -359,7 +359,7 @@ impl Fake {
         }
         let (application, table) = match &read {
             Read::Get { application, table, .. } | Read::Scan { application, table, .. } => (application, Some(table)),
-            Read::InLayout { .. } => unimplemented!("the fake has one layout"),
+            Read::RequestKey { .. } | Read::InLayout { .. } => unimplemented!("the fake has one layout and no keys"),
             Read::Usage { application }
             | Read::Remainders { application, .. }
             | Read::Query { application, .. }
@@ -398,7 +398,7 @@ impl Fake {
                 pairs.truncate(limit);
                 ReadValue::Pairs { pairs, more }
             }
-            Read::InLayout { .. } => unreachable!(),
+            Read::RequestKey { .. } | Read::InLayout { .. } => unreachable!(),
             Read::Remainders { .. } => ReadValue::Remainders(Box::default()),
             Read::Usage { application } => ReadValue::Usage(vec![Usage {
                 application,

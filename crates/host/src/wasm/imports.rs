@@ -115,6 +115,9 @@ fn bind_writes(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     Ok(())
 }
 
+/// The export with which a module selects the keyed generator. Unlike a new import, it lets the module run on every release.
+const KEYED_RANDOM_EXPORT: &str = "seachange_keyed_random";
+
 fn bind_time_index_random(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.func_wrap(NAMESPACE, "time", |host: Host| {
         serve(host, |_, context| Ok((context.time().0, Charge::NONE)))
@@ -122,8 +125,18 @@ fn bind_time_index_random(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.func_wrap(NAMESPACE, "index", |host: Host| {
         serve(host, |_, context| Ok((context.index().0, Charge::NONE)))
     })?;
-    linker.func_wrap(NAMESPACE, "random", |host: Host| {
-        serve(host, |_, context| Ok((context.random(), Charge::NONE)))
+    linker.func_wrap(NAMESPACE, "random", |mut host: Host| {
+        let is_keyed = host.get_export(KEYED_RANDOM_EXPORT).is_some();
+        serve(host, |_, context| {
+            Ok((
+                if is_keyed {
+                    context.keyed_random()
+                } else {
+                    context.random()
+                },
+                Charge::NONE,
+            ))
+        })
     })?;
     Ok(())
 }

@@ -41,7 +41,9 @@ impl Machine {
             Body::ChangeRevocation(request) => certificates::change(self.catalog_mut(), index, time, request),
             Body::ReportCertificate(report) => certificates::report(self.catalog_mut(), index, report),
             Body::ReportBackupConfiguration(report) => backups::report(self.catalog_mut(), index, report),
-            Body::Tick | Body::RequestBackup(_) => Decision::Done { index },
+            Body::Tick => self.expire_keys(index, world.txn)?,
+            Body::SetRandomSecret(secret) => self.set_random_secret(index, secret),
+            Body::RequestBackup(_) => Decision::Done { index },
             Body::RaiseLevel(level) => level::raise(self.catalog_mut(), index, time, with_all_members(level)),
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
@@ -76,16 +78,14 @@ impl Machine {
             Body::PurgeRemainders(purge) => self.purge_remainders(index, &purge, world)?,
             Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_) => self.on_calls(index, body, world)?,
             Body::MigrateTopics(_) | Body::ImportKafka(_) => self.apply_between_clusters(index, body, world)?,
-            between @ (Body::PlanMigration(_)
+            Body::PlanTakeover(_) | Body::StepTakeover(_) => self.apply_between_clusters(index, body, world)?,
+            Body::HandOver(_) | Body::StepLineage(_) => self.apply_between_clusters(index, body, world)?,
+            Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
             | Body::ControlJournal(_)
             | Body::Replicate(_)
-            | Body::ControlMigration(_)
-            | Body::HandOver(_)
-            | Body::PlanTakeover(_)
-            | Body::StepLineage(_)
-            | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
+            | Body::ControlMigration(_) => self.apply_between_clusters(index, body, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
     }
@@ -167,6 +167,11 @@ impl Machine {
         self.sessions
             .open(session, by.map(|caller| caller.name.clone()), self.position.time);
         Decision::SessionOpened { session, index }
+    }
+
+    fn set_random_secret(&mut self, index: Index, secret: crate::RandomSecret) -> Decision {
+        self.catalog_mut().random_secret.get_or_insert(secret);
+        Decision::Done { index }
     }
 
     fn mark_digest(&mut self, index: Index) -> Decision {

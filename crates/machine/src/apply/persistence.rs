@@ -20,6 +20,7 @@ impl Machine {
     pub fn load(rows: &dyn StateRead) -> Result<Machine, StateError> {
         let mut machine = Machine {
             sessions: Sessions::load(rows)?,
+            request_keys: crate::request_keys::model::Summary::load(rows)?,
             consumers: ConsumerStore::load(rows)?,
             usage: UsageStore::load(rows)?,
             kafka: crate::kafka::State::load(rows)?,

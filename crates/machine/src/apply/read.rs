@@ -1,5 +1,6 @@
 //! Gets, scans and application queries, as of the applied index.
 
+use crate::command::context::random::Entropy;
 use crate::command::context::{CommandContext, Tables};
 use crate::command::run::trap_failure;
 use crate::{
@@ -19,16 +20,17 @@ impl Machine {
         applications: &mut dyn Applications,
         converter: &mut dyn Applications,
     ) -> Result<ReadValue, ReadError> {
-        let (value, _) = self.read_at(self.time(), read, state, applications, converter);
+        let (value, _) = self.read_at(self.time(), None, read, state, applications, converter);
         value
     }
 
     /// Serves a read like [`Machine::read`], and also hides the rows that expire between log time and `now`. The second
     /// value is true if it hid such a row: the result is then not linearizable, because a command that is in flight may
-    /// still renew the row.
+    /// still renew the row. With `random`, queries at the same index draw different numbers.
     pub fn read_at(
         &self,
         now: TimeMs,
+        random: Option<&dyn Fn() -> u64>,
         read: &Read,
         state: &dyn StateRead,
         applications: &mut dyn Applications,
@@ -48,7 +50,7 @@ impl Machine {
         | Read::Query { application, .. }
         | Read::QueryWithRetainedTable { application, .. }) = read
         else {
-            return (Err(nested_layout()), false);
+            return (self.read_without_application(read, state), false);
         };
         let restored = self.catalog.with_retained_table(read);
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
@@ -73,13 +75,15 @@ impl Machine {
             Read::Get { .. }
             | Read::Scan { .. }
             | Read::InLayout { .. }
+            | Read::RequestKey { .. }
             | Read::Usage { .. }
             | Read::Remainders { .. }
             | Read::Query { .. }
             | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
         };
         let context = CommandContext::reading(&tables, state, converter, self.time(), self.applied());
-        let mut context = context.expiring_at(now);
+        let entropy = random.map_or(Entropy::Secret, Entropy::Node);
+        let mut context = context.expiring_at(now).with_entropy(entropy);
         let mut value = self.read_in(&mut context, application, read, state, applications);
         if context.has_skipped_too_much() {
             let reason = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
@@ -90,6 +94,16 @@ impl Machine {
         applications.end_entry();
         converter.end_entry();
         (value, is_ahead_of_log)
+    }
+
+    fn read_without_application(&self, read: &Read, state: &dyn StateRead) -> Result<ReadValue, ReadError> {
+        let Read::RequestKey { id } = read else {
+            return Err(nested_layout());
+        };
+        let record = self
+            .find_key(*id, state)
+            .map_err(|error| ReadError::Unavailable(error.to_string()))?;
+        Ok(ReadValue::Document(record.map(|_| bytes::Bytes::new())))
     }
 
     /// Responds to a scan of failed timers or of expiry times. Returns `None` for any other read.
@@ -147,7 +161,7 @@ impl Machine {
                 let (pairs, more) = page.map_err(read_misuse)?;
                 Ok(ReadValue::Pairs { pairs, more })
             }
-            Read::InLayout { .. } => Err(nested_layout()),
+            Read::InLayout { .. } | Read::RequestKey { .. } => self.read_without_application(read, state),
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
             Read::Remainders { request, .. } => {
                 let page = crate::tables::remainders::serve(&self.catalog, state, context, request);

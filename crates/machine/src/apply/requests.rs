@@ -24,7 +24,7 @@ impl Machine {
         index.encode(&mut self.trail);
         let mut replies = Vec::with_capacity(requests.len());
         for (position, request) in requests.iter().enumerate() {
-            let reply = self.run_once(index, request, |machine| {
+            let reply = self.deduplicate(index, request, world, |machine, world| {
                 if let Some(denied) = machine.denied(request) {
                     return Ok(denied);
                 }

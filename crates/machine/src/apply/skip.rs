@@ -6,9 +6,9 @@
 
 use crate::log::codec::{Codec, Reader};
 use crate::log::entry::Head;
-use crate::state::machine::{Machine, Output};
+use crate::state::machine::{Machine, Output, World};
 use crate::{
-    Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Level, Outcome, Reply, SkipEntry, Skipped, Stop, limits,
+    Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Outcome, Reply, SkipEntry, Skipped, Stop, limits,
     refused,
 };
 
@@ -47,9 +47,9 @@ impl Machine {
         payload: &[u8],
         by: Index,
         skip: &SkipEntry,
-        level_max: Level,
+        world: &mut World<'_>,
     ) -> Result<Output, Stop> {
-        if let Some(reason) = self.level_unknown(level_max) {
+        if let Some(reason) = self.level_unknown(world.level_max) {
             return Err(Stop::Park(reason));
         }
         if skip.entry != index || by <= index {
@@ -82,7 +82,7 @@ impl Machine {
                 let skipped = || Outcome::Failed(cause.clone().into());
                 let replies = requests
                     .iter()
-                    .map(|request| self.run_once(index, request, |_| Ok(skipped())));
+                    .map(|request| self.deduplicate(index, request, world, |_, _| Ok(skipped())));
                 let replies: Vec<Reply> = replies.collect::<Result<_, _>>()?;
                 let (catalog, trail) = (&self.catalog, &mut self.trail);
                 replies.iter().for_each(|reply| reply.encode_for_digest(catalog, trail));
@@ -143,9 +143,31 @@ impl SkipEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Level;
+    use crate::apply::tests::{Notes, Rows};
     use crate::log::entry::tests::one_of_each;
     use crate::state::sessions::SessionLookup;
     use crate::{FailureCode, IdempotencyKey, LEVEL_MAX, Request, Sequence, SessionId, TimeMs};
+
+    impl Machine {
+        fn skip_at(
+            &mut self,
+            index: Index,
+            payload: &[u8],
+            by: Index,
+            skip: &SkipEntry,
+            level_max: Level,
+        ) -> Result<Output, Stop> {
+            let mut world = World {
+                txn: &mut Rows::default(),
+                applications: &mut Notes::default(),
+                converter: &mut Notes::default(),
+                rehearser: None,
+                level_max,
+            };
+            self.skip(index, payload, by, skip, &mut world)
+        }
+    }
 
     fn decision(entry: u64) -> SkipEntry {
         SkipEntry {
@@ -166,6 +188,7 @@ mod tests {
     fn entry(claims: &[Option<u64>]) -> Vec<u8> {
         let request = |sequence: &Option<u64>| Request {
             caller: None,
+            request_key: None,
             idempotency_key: sequence.map(|sequence| IdempotencyKey {
                 session: SessionId(3),
                 sequence: Sequence(sequence),
@@ -200,7 +223,7 @@ mod tests {
         let mut machine = machine();
         let payload = entry(&[None, Some(1)]);
         let replies = machine
-            .skip(Index(7), &payload, Index(9), &decision(7), LEVEL_MAX)
+            .skip_at(Index(7), &payload, Index(9), &decision(7), LEVEL_MAX)
             .map(outcomes);
         let replies = replies.expect("the entry should be skipped");
         assert!(replies.len() == 2 && replies.iter().all(is_skipped), "{replies:?}");
@@ -224,7 +247,7 @@ mod tests {
     fn skip_affects_digest() {
         let digest = |claims: &[Option<u64>], by: u64| {
             let mut machine = machine();
-            let skipped = machine.skip(Index(7), &entry(claims), Index(by), &decision(7), LEVEL_MAX);
+            let skipped = machine.skip_at(Index(7), &entry(claims), Index(by), &decision(7), LEVEL_MAX);
             skipped.expect("the entry should be skipped");
             machine.digest()
         };
@@ -238,7 +261,7 @@ mod tests {
         let requests = entry(&[None]);
         for payload in [&b"\xff\xff"[..], &requests[..requests.len() - 1], &[]] {
             let mut machine = machine();
-            let output = machine.skip(Index(7), payload, Index(9), &decision(7), LEVEL_MAX);
+            let output = machine.skip_at(Index(7), payload, Index(9), &decision(7), LEVEL_MAX);
             let refused = matches!(
                 output,
                 Ok(Output::Decision(Decision::Refused {
@@ -254,7 +277,7 @@ mod tests {
     #[test]
     fn skip_decision_detects_divergence() {
         let mut machine = machine();
-        let skipped = machine.skip(Index(7), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
+        let skipped = machine.skip_at(Index(7), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
         skipped.expect("the entry should be skipped");
         let done = Decision::Done { index: Index(9) };
         assert_eq!(machine.skip_decided(Index(9), &decision(7)), Ok(done));
@@ -281,7 +304,7 @@ mod tests {
             ),
             "{applied:?}"
         );
-        let other = machine.skip(Index(8), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
+        let other = machine.skip_at(Index(8), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
         assert!(matches!(other, Err(Stop::Halt(_))), "{other:?}");
     }
 
@@ -289,7 +312,7 @@ mod tests {
     fn skip_parks_at_unsupported_level() {
         let mut machine = machine();
         machine.catalog_mut().cluster.level = Level(2);
-        let parked = machine.skip(Index(7), &entry(&[None]), Index(9), &decision(7), Level(1));
+        let parked = machine.skip_at(Index(7), &entry(&[None]), Index(9), &decision(7), Level(1));
         assert!(matches!(parked, Err(Stop::Park(_))), "{parked:?}");
         assert_eq!(machine.applied(), Index(6));
     }

@@ -160,6 +160,7 @@ impl Machine {
         let context = Request::parse(&call.document).map_or("null".into(), |request| request.context);
         let request = RequestView {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application,
             command,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::context::random::Entropy;
 use super::context::{CommandContext, Indexing, Tables};
 use super::internal::{Origin, was_internal};
 use crate::log::entry::RequestView;
@@ -182,14 +183,25 @@ impl Machine {
         let Some(tables) = Tables::of(&catalog, request.application) else {
             return Ok(Outcome::Failed(catalog.no_application(request.application).into()));
         };
+        let time = self.position.time;
+        let reported = |outcome: Outcome, world: &mut World<'_>| {
+            world.applications.end_command(crate::CommandRun {
+                manifest: &tables.version.manifest,
+                command: request.command,
+                index,
+                time,
+                outcome: &outcome,
+            });
+            outcome
+        };
         if origin == Origin::Client
             && let Err(failure) = tables.require_public(request.command)
         {
-            return Ok(Outcome::Failed(failure));
+            return Ok(reported(Outcome::Failed(failure), world));
         }
         let upcasts = match required_upcasts(&tables, request) {
             Ok(upcasts) => upcasts,
-            Err(failure) => return Ok(Outcome::Failed(failure)),
+            Err(failure) => return Ok(reported(Outcome::Failed(failure), world)),
         };
         self.usage.count(
             request.application,
@@ -198,7 +210,8 @@ impl Machine {
             self.position.time,
         );
         let at = CommandPosition { index, position };
-        let outcome = self.call(&tables, at, request, &upcasts, world, Keep::Effects)?;
+        world.applications.begin_command();
+        let outcome = reported(self.call(&tables, at, request, &upcasts, world, Keep::Effects)?, world);
         let before = match &outcome {
             Outcome::Failed(_) | Outcome::Refused(_) if origin == Origin::Client && was_internal(&catalog, request) => {
                 None
@@ -247,6 +260,7 @@ impl Machine {
         let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed)
             .expiring_at(self.expired_until())
             .with(std::mem::take(&mut self.effects))
+            .with_entropy(self.entropy_at(position))
             .sent_by(&request.caller);
         let mut outcome = world
             .applications
@@ -254,6 +268,9 @@ impl Machine {
         context.index(&mut outcome);
         let indexing = context.take_indexing();
         let mut effects = context.into_effects();
+        if let Some(unkeyed) = &mut self.unkeyed_commands {
+            unkeyed.extend(effects.has_predictable_numbers.then_some(position));
+        }
         let outcome = command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?;
         if keep == Keep::Effects {
             if self.rehearsing {
@@ -275,6 +292,14 @@ impl Machine {
         }
         self.effects = effects.cleared();
         Ok(outcome)
+    }
+
+    fn entropy_at(&self, position: usize) -> Entropy<'static> {
+        if self.forced_unkeyed.contains(&position) {
+            Entropy::Unavailable
+        } else {
+            Entropy::Secret
+        }
     }
 
     /// Commits all writes and events of a successful call to the state.

@@ -29,12 +29,16 @@ impl Machine {
         }
         let request = RequestView {
             caller: request.caller.clone(),
+            request_key: request.request_key.as_deref(),
             idempotency_key: None,
             application: &request.application,
             command: &request.command,
             version: request.version,
             payload: &request.payload,
         };
+        if self.has_key(&request, state) {
+            return true;
+        }
         let Some(tables) = Tables::of(&self.catalog, request.application).filter(|_| self.denied(&request).is_none())
         else {
             return false;

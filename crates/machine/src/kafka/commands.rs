@@ -43,6 +43,7 @@ impl Record {
         }
         Ok(RequestView {
             caller,
+            request_key: None,
             idempotency_key: None,
             application,
             command,

@@ -114,9 +114,11 @@ impl Machine {
 
     /// Resumes serving after the other cluster has been lost. The other cluster's activity since the handover is
     /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired,
-    /// transactional producers are fenced, timers that became due in the meantime are deleted, and calls are paused.
+    /// transactional producers are fenced, timers that became due in the meantime are deleted, and calls and new
+    /// request keys are paused.
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
+        self.pause_new_keys();
         self.forget_timers_due(world)?;
         self.fence_transactions(index, |_| true, world)?;
         let catalog = self.catalog_mut();

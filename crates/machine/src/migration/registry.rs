@@ -150,6 +150,7 @@ kinds! {
     Calls "pending and failed calls" => PRECOPIED;
     Remainders "remainders" => CLIENT_STATE;
     Sessions "sessions" => PRECOPIED;
+    RequestKeys "idempotency keys" => PRECOPIED;
     Roles "roles" => CLIENT_STATE;
     Tokens "tokens" => CLIENT_STATE;
     Revocations "revoked certificates" => CLIENT_STATE;
@@ -179,6 +180,7 @@ fields!(Machine {
     position: [],
     catalog: [],
     sessions: [Sessions],
+    request_keys: [RequestKeys],
     consumers: [Consumers],
     usage: [Statistics],
     kafka: [Topics, Producers, Groups, Members],
@@ -203,6 +205,8 @@ fields!(Machine {
     recently_written: [],
     trail: [],
     effects: [],
+    unkeyed_commands: [],
+    forced_unkeyed: [],
 });
 
 fields!(Position {
@@ -250,6 +254,7 @@ fields!(Catalog {
     renames: [Changes],
     precopy: [Migrations],
     kafka_import: [Migrations],
+    random_secret: [Applications],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],
@@ -285,6 +290,7 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
     ],
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
     ReservedTable::Calls => &[StateKind::Calls],
+    ReservedTable::RequestKeys => &[StateKind::RequestKeys],
     ReservedTable::Tiering => &[StateKind::OffloadRecords],
     ReservedTable::ClientState | ReservedTable::Precopy | ReservedTable::Origins => &[StateKind::Migrations],
 };

@@ -201,6 +201,7 @@ impl Machine {
     ) -> Result<Result<(), String>, Stop> {
         let request = RequestView {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application,
             command,

@@ -138,6 +138,11 @@ pub trait Context {
     /// Returns the next number of a pseudorandom sequence, which is seeded by the entry's index and the command's
     /// position in the entry.
     fn random(&mut self) -> u64;
+
+    /// Returns a number that clients cannot predict, or else the next one of [`Context::random`].
+    fn keyed_random(&mut self) -> u64 {
+        self.random()
+    }
 }
 
 /// Runs the code of applications.
@@ -164,6 +169,12 @@ pub trait Applications {
         let _ = (manifest, code);
         Ok(())
     }
+
+    /// Reports, for monitoring, that a command is about to run.
+    fn begin_command(&mut self) {}
+
+    /// Reports a command's outcome, for monitoring. A command that fails before it runs has no [`Self::begin_command`].
+    fn end_command(&mut self, _run: crate::CommandRun<'_>) {}
 
     /// Discards all instances. This is called at the end of each entry and each read.
     fn end_entry(&mut self);

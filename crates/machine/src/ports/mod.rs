@@ -1,5 +1,6 @@
 //! The interfaces of the state machine, as traits that other crates implement.
 
+pub(crate) mod activity;
 mod applications;
 mod backup;
 pub(crate) mod calls;

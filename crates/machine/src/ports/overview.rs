@@ -310,6 +310,14 @@ pub trait Overview: Send + Sync {
     fn command_counts(&self) -> CommandCounts {
         CommandCounts::default()
     }
+    /// Returns the runs of an application's commands that this node has applied in the last hour.
+    fn recent_commands(&self, _application: &str) -> crate::RecentCommands {
+        crate::RecentCommands::default()
+    }
+    /// Returns the latest log lines and failures of those runs, newest first.
+    fn logged_lines(&self, _application: &str) -> Vec<crate::LoggedLine> {
+        Vec::new()
+    }
     /// Checks that this node's own state allows it to serve requests, and that the node is a voter unless it is meant
     /// to remain a learner. Does not check that a leader is reachable.
     fn readiness(&self) -> Pending<'_, Result<(), NotReady>>;

@@ -41,6 +41,8 @@ pub enum Read {
     },
     /// A [`Read::Get`] or [`Read::Scan`] in the layout of a named version.
     InLayout { read: Box<Read>, layout: ExpectedLayout },
+    /// An empty document if the request key with this id is stored.
+    RequestKey { id: u128 },
     /// The counts of the commands that an application's clients have sent.
     Usage {
         /// The application's name.

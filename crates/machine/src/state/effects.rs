@@ -24,12 +24,15 @@ pub(crate) struct Effects {
     pub(crate) bytes: usize,
     /// The total size of the remainders, and of the rows that they belong to. A small write can retain a large value.
     pub(crate) remainder_bytes: usize,
+    /// Whether the call drew from the generator that has no secret.
+    pub(crate) has_predictable_numbers: bool,
 }
 
 impl Effects {
     /// Empties the buffers for reuse by the next command.
     pub(crate) fn cleared(mut self) -> Effects {
         (self.bytes, self.remainder_bytes) = (0, 0);
+        self.has_predictable_numbers = false;
         self.writes.clear();
         self.events.clear();
         self

@@ -64,6 +64,8 @@ pub struct Machine {
     pub(crate) position: Position,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) sessions: Sessions,
+    /// Caches the summary row of the request keys.
+    pub(crate) request_keys: crate::request_keys::model::Summary,
     pub(crate) consumers: ConsumerStore,
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
@@ -104,6 +106,10 @@ pub struct Machine {
     pub(crate) trail: Vec<u8>,
     /// The effects of the running command. It is empty between commands, and is reused to avoid allocations.
     pub(crate) effects: Effects,
+    /// In a what-if replay, the positions of the entry's commands that drew predictable numbers in the original history.
+    pub unkeyed_commands: Option<BTreeSet<usize>>,
+    /// In the fork of a what-if replay, the commands that must draw predictable numbers for that reason.
+    pub forced_unkeyed: BTreeSet<usize>,
 }
 
 impl Machine {

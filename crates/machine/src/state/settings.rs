@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{numbered, record};
+use crate::{Feature, numbered, record};
 
 /// Defines [`Setting`] from one row per setting: `Variant = stored number, name, valid range;`.
 ///
@@ -71,16 +71,28 @@ settings! {
     /// The number of hours for which a node retains offloaded events locally. Setting it enables tiered storage for all
     /// streams other than topics. Requires level 3.
     StreamLocalRetainHours = 13, "stream-local-retain-hours", 0..=100 * 365 * 24;
+    /// The lifetime of a new `Idempotency-Key`. The default is 24 hours. Requires level 4.
+    IdempotencyKeySeconds = 14, "idempotency-key-seconds", 1..=366 * 24 * 3600;
+    /// The size of the stored idempotency keys and their replies at which new keys are rejected. The default is 1 GiB.
+    /// Requires level 4.
+    IdempotencyKeyBytes = 15, "idempotency-key-bytes", 0..=1 << 50;
+    /// The time until which new idempotency keys are rejected, in milliseconds since the Unix epoch. `migrate reopen` sets
+    /// it. Requires level 4.
+    IdempotencyKeysPausedUntil = 16, "idempotency-keys-paused-until-ms", 0..=1 << 53;
 }
 
 impl Setting {
-    /// Returns whether the setting was introduced with tiered storage, so that earlier releases cannot decode it.
-    pub(crate) fn is_for_tiering(self) -> bool {
-        use Setting::{StreamLocalRetainBytes, StreamLocalRetainHours, StreamSegmentBytes};
-        matches!(
-            self,
-            StreamSegmentBytes | StreamLocalRetainBytes | StreamLocalRetainHours
-        )
+    /// Returns the feature that introduced the setting, if earlier releases cannot decode it.
+    pub(crate) fn needs(self) -> Option<Feature> {
+        match self {
+            Setting::StreamSegmentBytes | Setting::StreamLocalRetainBytes | Setting::StreamLocalRetainHours => {
+                Some(Feature::TieredStorage)
+            }
+            Setting::IdempotencyKeySeconds | Setting::IdempotencyKeyBytes | Setting::IdempotencyKeysPausedUntil => {
+                Some(Feature::RequestKeys)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the setting with the given name or alias.

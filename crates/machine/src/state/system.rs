@@ -16,6 +16,7 @@ pub(crate) enum ReservedTable {
     Tiering = 8,
     Calls = 9,
     Precopy = 10,
+    RequestKeys = 11,
     Archive = 15,
 }
 

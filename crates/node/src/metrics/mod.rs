@@ -1,5 +1,6 @@
 //! The node's metrics. They are used for monitoring, and do not affect the replicated state.
 
+pub mod commands;
 pub mod debug_log;
 mod elections;
 mod entries;
@@ -29,6 +30,8 @@ pub struct Metrics {
     pub clock: Arc<dyn Clock>,
     /// Stage timestamps of recent entries.
     pub entries: Entries,
+    /// The recent runs of each command.
+    pub commands: commands::CommandMetrics,
     /// Batching metrics.
     pub driver: DriverMetrics,
     /// Counts of rejected or failed requests, by cause.
@@ -139,6 +142,7 @@ impl Metrics {
             node,
             clock,
             entries: Entries::default(),
+            commands: commands::CommandMetrics::default(),
             driver: DriverMetrics {
                 entry_commands: Histogram::counts(),
                 in_flight: Gauge::default(),

@@ -18,6 +18,7 @@ use store::state::{Backend, View};
 use store::streams::{Streams, Trimmed};
 use tracing::info;
 
+use super::observed_host::ObservedHost;
 use crate::limits::{
     APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_COPIED_OFFSETS, CHECKPOINT_INTERVAL, PARK_RETRY,
     REHEARSAL_BACKLOG_MAX,
@@ -68,7 +69,7 @@ pub struct Applier {
     /// Committed entries that are waiting to be applied.
     pub queue: Queue,
     /// The host that runs commands.
-    pub applications: Host,
+    pub applications: ObservedHost,
     /// The host that converts documents between shapes.
     pub converter: Host,
     /// The host that rehearses new versions.
@@ -387,7 +388,7 @@ impl Applier {
         let output = match self.queue.skip_of(index) {
             Some((by, skip)) => self
                 .quarantine
-                .skip(index, by, || machine.skip(index, payload, by, &skip, self.level_max))?,
+                .skip(index, by, || machine.skip(index, payload, by, &skip, &mut world))?,
             None => self
                 .quarantine
                 .guard(index, || machine.apply(index, payload, &mut world))?,

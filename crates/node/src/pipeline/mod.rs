@@ -3,5 +3,6 @@
 pub(crate) mod applier;
 pub(crate) mod driver;
 pub(crate) mod forwarded_batches;
+pub mod observed_host;
 pub(crate) mod reads;
 pub(crate) mod replies;

@@ -115,7 +115,7 @@ impl Player {
             level_max: LEVEL_MAX,
         };
         let output = match self.skips.get(&index) {
-            Some((by, skip)) => self.machine.skip(index, payload, *by, skip, LEVEL_MAX)?,
+            Some((by, skip)) => self.machine.skip(index, payload, *by, skip, &mut world)?,
             None => self.machine.apply(index, payload, &mut world)?,
         };
         let Some(streams) = &mut self.streams else {

@@ -140,8 +140,15 @@ impl Recording {
     pub fn record(&mut self, step: &Step) -> Result<(), Error> {
         let requests = RequestView::all(&step.payload).map_err(Error::unreadable)?;
         let requests = requests.unwrap_or_default();
+        let mut seen = BTreeSet::new();
         let of_log = requests.iter().zip(&step.replies).map(|(request, reply)| {
             let ran = reply.index == step.index && !never_ran(&reply.outcome);
+            // A retry in the same entry has the same index as the original.
+            let sequence = request.idempotency_key.map(|key| (key.session, key.sequence));
+            let key = request
+                .request_key
+                .map(|key| (request.caller.as_ref().map(|caller| &caller.name), key));
+            let ran = ran && ((sequence, key) == (None, None) || seen.insert((sequence, key)));
             let ours = request.application == self.application;
             (ours, (ours && ran).then(|| request.to_request()), &reply.outcome)
         });
@@ -160,8 +167,9 @@ impl Recording {
         let mut has_ours = false;
         for (ours, request, outcome) in of_log.chain(of_timers) {
             has_ours |= ours;
-            // Recordings do not include sessions.
+            // Recordings include neither sessions nor request keys.
             let request = request.map(|request| Request {
+                request_key: None,
                 idempotency_key: None,
                 ..request
             });
@@ -329,7 +337,10 @@ fn never_ran(outcome: &Outcome) -> bool {
         Outcome::SessionExpired => true,
         Outcome::Failed(failure) => matches!(
             failure.code(),
-            FailureCode::EntrySkipped | FailureCode::PermissionDenied
+            FailureCode::EntrySkipped
+                | FailureCode::PermissionDenied
+                | FailureCode::SequenceReused
+                | FailureCode::Overloaded
         ),
         Outcome::Applied(_) | Outcome::Refused(_) => false,
     }
@@ -340,6 +351,7 @@ fn never_ran(outcome: &Outcome) -> bool {
 fn placeholder_request() -> Request {
     Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: String::new(),
         command: String::new(),

@@ -243,6 +243,7 @@ impl Sandbox {
         self.writer.row = (table.to_owned(), key.clone(), document.clone());
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: self.application.clone(),
             command: PUT.to_owned(),

@@ -116,7 +116,10 @@ impl WhatIf {
     /// # Errors
     /// See [`Error`].
     pub fn step(&mut self) -> Result<Option<Compared>, Error> {
-        let (Some(real), Some(other)) = (self.real.step()?, self.other.step()?) else {
+        self.real.player.machine.unkeyed_commands = Some(Default::default());
+        let real = self.real.step()?;
+        self.other.player.machine.forced_unkeyed = self.real.player.machine.unkeyed_commands.take().unwrap_or_default();
+        let (Some(real), Some(other)) = (real, self.other.step()?) else {
             return Ok(None);
         };
         let mut outcomes = Vec::new();

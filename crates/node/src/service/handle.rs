@@ -705,6 +705,18 @@ impl Overview for Handle {
         Box::pin(pause::resume(&self.maintenance, &self.applied_state))
     }
 
+    fn recent_commands(&self, application: &str) -> machine::RecentCommands {
+        self.metrics
+            .commands
+            .summaries(application, machine::TimeMs(self.metrics.clock.wall_ms()))
+    }
+
+    fn logged_lines(&self, application: &str) -> Vec<machine::LoggedLine> {
+        self.metrics
+            .commands
+            .lines(application, machine::TimeMs(self.metrics.clock.wall_ms()))
+    }
+
     fn command_counts(&self) -> machine::CommandCounts {
         let (apply, mut counts) = (&self.metrics.apply, machine::CommandCounts::default());
         counts.failed = apply.failed.iter().map(environment::metrics::Counter::get).sum();

@@ -413,6 +413,13 @@ impl Observed {
         state
             .iter()
             .for_each(|(_, machine)| sessions.is(machine.sessions_open()));
+        let mut keys = page.gauge(
+            "seachange_idempotency_key_bytes",
+            "Size of the stored idempotency keys and their replies.",
+        );
+        state
+            .iter()
+            .for_each(|(_, machine)| keys.is(machine.request_keys().bytes));
         drop(shared);
         drop(alive);
         let streams = &self.handle.streams;

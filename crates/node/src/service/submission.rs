@@ -144,6 +144,7 @@ mod tests {
     fn request_size_limits_are_enforced() {
         let request = |name: usize, payload: usize| Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "a".repeat(name),
             command: "c".repeat(name),

@@ -44,6 +44,8 @@ pub struct AppliedSummary {
     pub marked: Option<(Index, PendingDigest)>,
     /// Log time at which the next timer is due.
     pub timer_next: Option<TimeMs>,
+    /// The earliest expiry time of a request key.
+    pub key_expiry: Option<TimeMs>,
     /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
     /// Index of the quarantined entry, if that is why the node is parked.
@@ -65,6 +67,7 @@ impl AppliedSummary {
             comparison: machine.comparison().clone(),
             marked: None,
             timer_next: machine.timer_next(),
+            key_expiry: machine.request_keys().next_expiry,
             parked: None,
             failed_at: None,
         }

@@ -425,6 +425,7 @@ mod tests {
             let (application, command) = (application.to_owned(), "write".to_owned());
             in_log(Body::Requests(vec![Request {
                 caller: None,
+                request_key: None,
                 idempotency_key: None,
                 application,
                 command,

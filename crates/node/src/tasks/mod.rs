@@ -364,7 +364,8 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
     let (streams, state) = (node.streams.clone(), node.applied_state.clone());
     spawn_on_leader(node, "duties", move || {
         let trims = Trims::new(retention, streams, state);
-        duty_loop.run(duties::all(trims, options.scan_interval, started))
+        let environment = duty_loop.watch.environment.clone();
+        duty_loop.run(duties::all(environment, trims, options.scan_interval, started))
     });
     let (state, clocks, commands, metrics) = (watch(node), node.clocks.clone(), node.clone(), node.metrics.clone());
     spawn_on_leader(node, "timers", move || timers::run(state, clocks, commands, metrics));

@@ -12,6 +12,7 @@ fn follower_forwards_commands_to_leader() {
         let members = world.three(1).await;
         let request = |application: &str| Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: application.into(),
             command: "add".into(),

@@ -74,6 +74,7 @@ impl Disk for LimitedDisk {
 fn request() -> Request {
     Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "adder".into(),
         command: "add".into(),
@@ -248,6 +249,7 @@ fn full_follower_defers_snapshot_download() {
         assert!(a.node.log().purged().unwrap_or_default().0 <= c.cluster.status().last);
         let padded = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "adder".into(),
             command: "add".into(),

@@ -48,6 +48,7 @@ fn entry_stage_times_and_outcomes_are_recorded() {
         world.switched(&a, change).await;
         let request = |command: &str| Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "adder".into(),
             command: command.into(),

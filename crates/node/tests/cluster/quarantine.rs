@@ -33,6 +33,7 @@ async fn total_at_the_end(world: &World, member: &Member) -> String {
 fn poison(claim: Option<IdempotencyKey>) -> Request {
     Request {
         caller: None,
+        request_key: None,
         idempotency_key: claim,
         application: "adder".into(),
         command: "add".into(),

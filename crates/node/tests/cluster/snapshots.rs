@@ -207,6 +207,7 @@ fn replay_retention_spans_upgrade_within_size_limit() {
 async fn add_large(member: &Member) -> Index {
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "adder".into(),
         command: "add".into(),

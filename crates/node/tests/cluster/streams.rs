@@ -78,6 +78,7 @@ impl World {
         for number in 0..count {
             let request = Request {
                 caller: None,
+                request_key: None,
                 idempotency_key: None,
                 application: "teller".into(),
                 command: "tell".into(),

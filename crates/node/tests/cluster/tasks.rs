@@ -192,6 +192,7 @@ fn backlog_larger_than_one_read_is_applied() {
         for _ in 0..commands {
             let request = Request {
                 caller: None,
+                request_key: None,
                 idempotency_key: None,
                 application: "adder".into(),
                 command: "add".into(),

@@ -464,6 +464,7 @@ impl World {
     pub async fn add(&self, members: &[&Member], add: u64) -> String {
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "adder".into(),
             command: "add".into(),

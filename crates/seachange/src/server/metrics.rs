@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credentials::TlsReloader;
-use edge::{EntryTimes, ObserveOptions};
+use edge::{EntryTimes, MeasureResources, NodeResources, ObserveOptions};
 use environment::metrics::Page;
 use environment::{Environment, Instant};
 use node::{Node, Observed};
@@ -57,11 +57,24 @@ pub fn options(
     ObserveOptions {
         page: Some(Arc::new(move |page| watched.page(page))),
         entry_times: Some(Arc::new(entry_times)),
+        resources: Some(resources(environment.clone(), config.data.clone())),
         slow_command: Duration::from_millis(config.observe.slow_command_ms),
         trace_one_in: config.observe.trace_one_in,
         collector: config.observe.otlp_endpoint.clone(),
         ..ObserveOptions::default()
     }
+}
+
+fn resources(environment: Environment, data: PathBuf) -> MeasureResources {
+    Arc::new(move || {
+        let usage = environment.system.usage().ok();
+        NodeResources {
+            cpu_ms: usage.and_then(|usage| usage.cpu.as_millis().try_into().ok()),
+            memory_bytes: usage.map(|usage| usage.resident_bytes),
+            disk_free_bytes: environment.disk.free_bytes(&data).ok(),
+            disk_total_bytes: environment.system.disk_bytes(&data).ok(),
+        }
+    })
 }
 
 impl NodeMetricsSource {

@@ -3,7 +3,6 @@ import type { Application } from "../application.js";
 import { context } from "../context.js";
 import type { Handler } from "../handler.js";
 import { native, type Key } from "../native.js";
-import { generator } from "../random.js";
 import { Refusal } from "../refusal.js";
 import { ANYTHING, type Schema } from "../schema.js";
 import type { Conversion, Table } from "../table.js";
@@ -77,13 +76,11 @@ export function serve(app: Required<Application>): void {
     // These two functions share no code, because a call costs time and one level of the limited call depth.
     apply(name, version) {
       const command = commands.get(name)?.[version] ?? undeclared("unknown_command", `version ${version} of ${name}`);
-      generator.isKeyed = true;
       native.output(command.reply.handle, command.run(context, native.input(command.payload.handle, refusePayload)));
     },
     query(name) {
       const query = queries.get(name);
       if (query === undefined) return runStep(app, name);
-      generator.isKeyed = true;
       native.output(query.reply.handle, query.run(context, native.input(query.payload.handle, refusePayload)));
     },
     migrate(name, from, to, key) {

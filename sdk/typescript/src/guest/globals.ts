@@ -1,6 +1,5 @@
 // The globals that npm packages expect besides those of ECMAScript. The bundle runs this module first.
 import { native } from "../native.js";
-import { randomBits, randomFraction } from "../random.js";
 import { structuredClone } from "./clone.js";
 import { TextDecoder, TextEncoder, wellFormed } from "./text.js";
 
@@ -30,15 +29,15 @@ function assert(condition: unknown, ...values: unknown[]): void {
 
 function getRandomValues<T extends ArrayBufferView>(array: T): T {
   const bytes = new Uint8Array(array.buffer, array.byteOffset, array.byteLength);
-  const words = new BigUint64Array(Math.ceil(bytes.length / 8)).map(randomBits);
+  const words = new BigUint64Array(Math.ceil(bytes.length / 8)).map(native.randomBits);
   bytes.set(new Uint8Array(words.buffer, 0, bytes.length));
   return array;
 }
 
 function randomUUID(): string {
   // These masks set the version and the variant.
-  const high = (randomBits() & ~0xf000n) | 0x4000n;
-  const low = (randomBits() >> 2n) | (1n << 63n);
+  const high = (native.randomBits() & ~0xf000n) | 0x4000n;
+  const low = (native.randomBits() >> 2n) | (1n << 63n);
   const digits = ((high << 64n) | low).toString(16).padStart(32, "0");
   return digits.replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
@@ -52,6 +51,6 @@ Object.assign(globalThis, {
   TextDecoder,
   TextEncoder,
 });
-Math.random = randomFraction;
+Math.random = native.random;
 // The default of 10 frames may end inside a package, before the application's own code.
 Error.stackTraceLimit = 32;

@@ -101,7 +101,7 @@ export class Guest {
       (...parameters: [number, number, number, number, number, number, number, number, number, number]) => unknown
     > = {
       get: (table, tableLength, key, keyLength, out, capacity) => {
-        const document = this.#get(name(table, tableLength), bytes(key, keyLength));
+        const document = this.#store.get(this.#declared(name(table, tableLength)), bytes(key, keyLength));
         if (document && document.length <= capacity) this.#instance.memory.set(document, out);
         return BigInt(document?.length ?? -1);
       },
@@ -125,11 +125,6 @@ export class Guest {
       random: () => this.#nextRandom().readBigUInt64LE(),
     };
     return new Instance(this.#module, imports);
-  }
-
-  #get(table: string, key: Buffer): Buffer | undefined {
-    if (table === "/config" && key.toString() === "/random") return this.#nextRandom();
-    return this.#store.get(this.#declared(table), key);
   }
 
   #declared(table: string): string {

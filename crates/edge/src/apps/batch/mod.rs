@@ -63,6 +63,7 @@ pub(crate) async fn submit(
     request: Request,
 ) -> Result<Response, ApiError> {
     check_name(Code::UnknownApplication, "an application", &application)?;
+    crate::http::request_key::forbid(request.headers())?;
     let first_key = idempotency_key(request.headers())?;
     media::check_media(request.headers(), Media::Lines)?;
     let request = api.buffer_up_to(request, limits::BATCH_BYTES_MAX, "a batch").await?;

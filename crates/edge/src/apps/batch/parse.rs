@@ -113,6 +113,7 @@ fn read(application: &str, key: Option<IdempotencyKey>, line: &[u8]) -> Result<R
     }
     Ok(Request {
         caller: None,
+        request_key: None,
         idempotency_key: key,
         application: application.to_owned(),
         command: command.command,

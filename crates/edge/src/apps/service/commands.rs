@@ -4,9 +4,10 @@ use axum::http::Method;
 use bytes::Bytes;
 use client::wire::{Code, CommandOutcome, CommandReply};
 use machine::manifest::is_name;
-use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply};
+use machine::{DOCUMENTS, Feature, IdempotencyKey, Outcome, Reply};
 
 use crate::codes::{self, ApiError};
+use crate::http::request_key;
 use crate::routing::router::Routed;
 use crate::service::{Api, Call, Encoded, Operation, Written};
 
@@ -20,6 +21,7 @@ pub(crate) struct Command {
     /// Whether the payload is JSON, as opposed to arbitrary bytes.
     pub is_json: bool,
     pub idempotency_key: Option<IdempotencyKey>,
+    pub request_key: Option<Box<str>>,
 }
 
 impl Command {
@@ -32,6 +34,7 @@ impl Command {
             payload: payload.into(),
             is_json: true,
             idempotency_key: None,
+            request_key: None,
         }
     }
 }
@@ -53,6 +56,7 @@ impl Operation for Command {
             },
             body: self.payload.clone(),
             idempotency_key: self.idempotency_key,
+            request_key: self.request_key.clone(),
         })
     }
 }
@@ -60,23 +64,38 @@ impl Operation for Command {
 /// Submits a command, and returns the application's reply or refusal.
 pub(crate) async fn submit(api: &Api, call: Call<Command>) -> Result<Written<CommandReply>, ApiError> {
     let Call { input, request } = call;
+    if input.request_key.is_some() {
+        require_request_keys(api).await?;
+    }
     if input.application == DOCUMENTS {
         api.require_to_send(&request.principal(), &input.name, &input.payload)
             .await?;
     }
     let command = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
+        request_key: input.request_key,
         idempotency_key: input.idempotency_key,
         application: input.application,
         command: input.name,
         version: input.version,
         payload: input.payload,
     };
-    let work = api.pending_write(request, command.encoded_bytes_max(), input.idempotency_key.is_some());
+    let is_repeatable = command.idempotency_key.is_some() || command.request_key.is_some();
+    let work = api.pending_write(request, command.encoded_bytes_max(), is_repeatable);
     match api.router.route(&work, || api.router.submit(&work, &command)).await? {
         Routed::Local(reply) => Ok(Written::Applied(reply.index, show_reply(reply)?)),
         Routed::Remote(response) => Ok(Written::Forwarded(response)),
     }
+}
+
+/// Rejects an `Idempotency-Key` that the cluster's level cannot record.
+pub(crate) async fn require_request_keys(api: &Api) -> Result<(), ApiError> {
+    if api.cluster.catalog().has(Feature::RequestKeys) || api.fresh_catalog().await?.1.has(Feature::RequestKeys) {
+        return Ok(());
+    }
+    Err(request_key::invalid(
+        "requires cluster level 4: raise the level, or use a session (POST /v1/sessions)",
+    ))
 }
 
 fn show_reply(reply: Reply) -> Result<CommandReply, ApiError> {

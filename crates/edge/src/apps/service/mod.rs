@@ -9,7 +9,7 @@ mod takeover_abort;
 pub(crate) use changes::{
     StepChange, StepResponse, parse_plan, plan, plan_entry, read_plan, step, step_named, supported_plan, validate_plan,
 };
-pub(crate) use commands::{Command, check_name, check_names, submit};
+pub(crate) use commands::{Command, check_name, check_names, require_request_keys, submit};
 pub(crate) use modules::{Module, admit_module, store_module};
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ impl Operation for Module {
             media_type: "application/octet-stream",
             body: self.bytes.clone(),
             idempotency_key: None,
+            request_key: None,
         })
     }
 }

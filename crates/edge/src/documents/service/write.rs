@@ -1,17 +1,17 @@
 //! Submits the writes of a request as one command.
 //!
 //! Creating the collection and storing a file's chunks take earlier log entries, which a rejected command does not
-//! undo. Both steps are therefore skipped if the command is expected to fail. In a session the command is always
+//! undo. Both steps are therefore skipped if the command is expected to fail. In a session or with a key, the command is always
 //! submitted, because only apply can return the response to an earlier attempt and record the response to this attempt.
 
 use client::wire::{Blob, Code, CommandOutcome, DocumentWritten, ErrorBody};
 use machine::limits::COMMAND_BYTES_MAX;
-use machine::{Consistency, Index};
+use machine::{Consistency, Index, Read, ReadValue};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{as_unknown_collection, first_write, read_row};
-use crate::apps::service::{Command, submit};
+use crate::apps::service::{Command, require_request_keys, submit};
 use crate::blobs::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::compat;
@@ -30,14 +30,18 @@ pub(crate) async fn write(
 ) -> Result<(Index, Vec<DocumentWritten>), ApiError> {
     input::check_documents(api, collection, writes.iter())?;
     check_module(api, writes).await?;
-    let idempotency_key = context.idempotency_key()?;
+    let (idempotency_key, request_key) = (context.idempotency_key()?, context.request_key()?);
+    if request_key.is_some() {
+        require_request_keys(api).await?;
+    }
     let payload = encode(collection, writes, file.map(|file| &file.blob))?;
     let check_first = || first_write::check(collection, writes, file.is_some());
-    let mut may_succeed = true;
-    if !collections::service::find(api, collection).await? {
+    let exists = collections::service::find(api, collection).await?;
+    let mut may_succeed = exists && file.is_none() || !is_retry(api, context).await?;
+    if !exists && may_succeed {
         match check_first() {
             Ok(()) => collections::service::require(api, context, collection).await?,
-            Err(_) if idempotency_key.is_some() && !writes.is_empty() => may_succeed = false,
+            Err(_) if (idempotency_key.is_some() || request_key.is_some()) && !writes.is_empty() => may_succeed = false,
             Err(error) => return Err(error),
         }
     }
@@ -49,6 +53,7 @@ pub(crate) async fn write(
     }
     let command = Command {
         idempotency_key,
+        request_key,
         ..Command::new(APPLICATION, "write", payload)
     };
     let reply = async { submit(api, context.call(command)?).await?.into_result().await };
@@ -67,6 +72,16 @@ pub(crate) async fn write(
         }
         CommandOutcome::Refused => Err(explain_refusal(&reply.reply, writes).at(Index(reply.index))),
     }
+}
+
+/// Returns whether the request's `Idempotency-Key` is stored, so that its command will not run.
+async fn is_retry(api: &Api, context: &RequestContext) -> Result<bool, ApiError> {
+    let Some(key) = context.request_key()? else {
+        return Ok(false);
+    };
+    let id = machine::request_keys::key_id(context.requester.caller.as_ref(), &key);
+    let found = api.read(Read::RequestKey { id }, Consistency::Linearizable).await?;
+    Ok(matches!(found.value, ReadValue::Document(Some(_))))
 }
 
 /// Rejects the writes that the module of 0.2.0 does not implement, if the cluster runs that module or would install it.

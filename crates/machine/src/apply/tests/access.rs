@@ -52,6 +52,7 @@ impl Run {
     fn sends(&mut self, caller: Option<Caller>, claim: Option<IdempotencyKey>) -> String {
         self.submits(Request {
             caller: caller.map(Arc::new),
+            request_key: None,
             idempotency_key: claim,
             application: "notes".into(),
             command: "put".into(),
@@ -150,6 +151,7 @@ fn may_write(run: &mut Run, collection: &str) -> [bool; 2] {
     let payload = format!(r#"{{"writes":[{{"collection":"{collection}"}}]}}"#);
     let outcome = run.submits(Request {
         caller: named("bob").map(Arc::new),
+        request_key: None,
         idempotency_key: None,
         application: DOCUMENTS.into(),
         command: "write".into(),
@@ -346,6 +348,7 @@ fn application_can_read_caller() {
     };
     let request = |caller: Option<Caller>| Request {
         caller: caller.map(Arc::new),
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

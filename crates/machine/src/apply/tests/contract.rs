@@ -195,6 +195,7 @@ fn upcasts_require_transform_application() {
     run.notes.missing = Some(TRANSFORM);
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

@@ -49,6 +49,7 @@ impl Run {
         let mut digest = StateDigest::default();
         let reserved = [
             crate::calls::model::rows::CALL_TABLE,
+            crate::state::system::ReservedTable::RequestKeys.id(),
             crate::tables::model::timers::TIMER_TABLE,
             crate::state::system::ORIGIN_TABLE,
             crate::state::system::KAFKA_TABLE,

@@ -116,6 +116,7 @@ fn automatic_revert_switches_event_version_mid_entry() {
     run.emitting(2, events(2, &[]), safeguards);
     let request = |text: &str| Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

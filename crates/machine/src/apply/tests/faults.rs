@@ -30,6 +30,7 @@ fn applied(run: &mut Run, body: Body) -> Result<Output, Stop> {
 fn put(text: &'static str) -> Body {
     Body::Requests(vec![Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

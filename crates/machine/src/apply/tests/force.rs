@@ -71,6 +71,7 @@ fn forcing_reports_overridden_rejections() {
 fn requests_are_readable_without_applying() {
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

@@ -10,6 +10,7 @@ use crate::mutations::{cases, mutated};
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: Some(IdempotencyKey {
             session: SessionId(3),
             sequence: Sequence(1),

@@ -154,6 +154,7 @@ fn oversized_key_never_reaches_store() {
     });
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

@@ -34,10 +34,12 @@ mod migration_fixtures;
 mod migrations;
 mod moves;
 mod preview;
+mod random;
 mod rehearsal;
 mod remainders;
 mod removal;
 mod replication;
+mod request_keys;
 mod retained_tables;
 mod revert;
 mod revocation;
@@ -84,7 +86,7 @@ fn cause_of(failure: &Failure) -> &Cause {
 }
 
 #[derive(Default, Clone)]
-struct Rows {
+pub(super) struct Rows {
     rows: BTreeMap<(TableId, Vec<u8>), Row>,
     events: Vec<(String, Event)>,
 }
@@ -147,7 +149,7 @@ impl StateTxn for Rows {
 /// JSON values are not prefixed. Instead, shape 2 renames `owner` to `holder`. A value that contains `torn` cannot be
 /// converted to shape 2.
 #[derive(Default)]
-struct Notes {
+pub(super) struct Notes {
     /// An application whose code is unavailable.
     missing: Option<&'static str>,
     /// If set, every command runs this function instead of the default behavior.
@@ -222,6 +224,7 @@ impl Applications for Notes {
                 Ok(CallOutcome::Done(before))
             }
             Call::Query { query, payload } if query.starts_with("move-") => Ok(moves::move_query(query, payload)),
+            Call::Query { payload: b"random", .. } => Ok(CallOutcome::Done(random::draw(context).into())),
             Call::Query { .. } => Ok(CallOutcome::Done(Bytes::from_static(b"answer"))),
             Call::Migrate { .. } if manifest.version == Version(3) => Err(CallError::NotReady("only planned".into())),
             Call::Migrate { from: Shape(1), .. } if manifest.version == Version(4) => {
@@ -355,6 +358,7 @@ impl Run {
     fn request_in(&mut self, version: u16, claim: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: claim,
             application: "notes".into(),
             command: command.into(),
@@ -731,6 +735,7 @@ fn missing_code_parks_until_available() {
     run.notes.missing = Some("notes");
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

@@ -136,6 +136,7 @@ impl RehearsalRun {
     fn command(&mut self, command: &str, text: &str) -> Outcome {
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "notes".into(),
             command: command.into(),

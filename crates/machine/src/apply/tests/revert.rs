@@ -89,6 +89,7 @@ impl Run {
     fn puts(&mut self, texts: &[&str]) -> Vec<String> {
         let requests = texts.iter().map(|text| Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "notes".into(),
             command: "put".into(),

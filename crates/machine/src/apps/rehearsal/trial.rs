@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::schedule::schedules;
 use crate::apps::contract::events::apply_downcasts;
+use crate::command::context::random::Entropy;
 use crate::command::context::{CommandContext, Tables};
 use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts, upcast_payload};
 use crate::log::entry::RequestView;
@@ -91,6 +92,7 @@ impl Machine {
         };
         let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, at.index, seed)
             .expiring_at(self.expired_until())
+            .with_entropy(entropy_of(real.effects))
             .sent_by(&request.caller);
         let manifest = &candidate.version.manifest;
         let outcome = match raised {
@@ -320,5 +322,14 @@ impl CommandResult<'_> {
             end.rows = rows.collect();
         }
         end
+    }
+}
+
+/// Gives the candidate the numbers that the active version drew, so that a rebuilt module does not differ in all of them.
+fn entropy_of(real: &Effects) -> Entropy<'static> {
+    if real.has_predictable_numbers {
+        Entropy::Unavailable
+    } else {
+        Entropy::Secret
     }
 }

@@ -182,6 +182,10 @@ features! {
     RecordSummaries 4 "the compaction of a topic reads each record that it deletes";
     /// Kafka producers are indexed by partition.
     ProducerIndex 4 "DescribeProducers reads the producers of all partitions";
+    /// A command can have an `Idempotency-Key` instead of a session.
+    RequestKeys 4 "requests with the header Idempotency-Key are rejected";
+    /// Commands can draw random numbers from a generator that is keyed by a replicated secret.
+    KeyedRandom 4 "a client that receives one random value of a command can predict the others";
 }
 
 #[cfg(test)]

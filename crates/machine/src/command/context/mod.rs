@@ -7,6 +7,7 @@ pub(crate) mod expiry;
 mod import;
 mod indexes;
 mod moves;
+pub(crate) mod random;
 mod remainders;
 mod replicated;
 mod steps;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::random::{Entropy, QUERY_POSITION, Random, UNPREDICTABLE};
 use crate::outcome::failure::{ConversionFailure, Oversize};
 use crate::state::effects::Effects;
 use crate::tables::model::json;
@@ -189,7 +191,7 @@ pub(crate) struct CommandContext<'a> {
     time: TimeMs,
     expiry_clock: ExpiryClock,
     index: Index,
-    random: u64,
+    random: Random<'a>,
     /// The client that sent the command.
     caller: Option<Arc<Caller>>,
 }
@@ -204,8 +206,7 @@ impl<'a> CommandContext<'a> {
         index: Index,
         seed: (u64, u64),
     ) -> Self {
-        // The cluster's id is mixed in so that two logs do not produce the same random numbers at the same index.
-        let random = mix(seed.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ mix(seed.1) ^ tables.catalog.id_seed());
+        let random = Random::new(tables.catalog, seed);
         CommandContext {
             tables,
             state,
@@ -222,6 +223,11 @@ impl<'a> CommandContext<'a> {
             random,
             caller: None,
         }
+    }
+
+    pub(crate) fn with_entropy(mut self, entropy: Entropy<'a>) -> Self {
+        self.random.entropy = entropy;
+        self
     }
 
     /// Sets the client that sent the command.
@@ -244,7 +250,7 @@ impl<'a> CommandContext<'a> {
         time: TimeMs,
         index: Index,
     ) -> Self {
-        let mut context = CommandContext::writing(tables, state, converter, time, index, (index.0, 0));
+        let mut context = CommandContext::writing(tables, state, converter, time, index, (index.0, QUERY_POSITION));
         context.writes_allowed = false;
         context
     }
@@ -377,7 +383,12 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Returns a field of the version's configuration.
-    fn config(&self, name: &[u8]) -> Option<Bytes> {
+    fn config(&mut self, name: &[u8]) -> Option<Bytes> {
+        if name == UNPREDICTABLE
+            && let Some(number) = self.random.unpredictable(self.tables.catalog)
+        {
+            return Some(Bytes::copy_from_slice(&number.to_le_bytes()));
+        }
         if let Some(version) = timer_version::highest_version(self.tables.catalog, &self.tables.version.manifest, name)
         {
             return Some(version);
@@ -655,16 +666,15 @@ impl Context for CommandContext<'_> {
     }
 
     fn random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mix(self.random)
+        self.effects.has_predictable_numbers = true;
+        self.random.predictable()
     }
-}
 
-/// The SplitMix64 finalizer (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
-fn mix(mut value: u64) -> u64 {
-    value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
+    fn keyed_random(&mut self) -> u64 {
+        self.random
+            .unpredictable(self.tables.catalog)
+            .unwrap_or_else(|| self.random())
+    }
 }
 
 /// The context of a conversion, which must be pure. Every access to tables or streams fails.

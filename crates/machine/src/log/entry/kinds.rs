@@ -19,8 +19,8 @@ use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeAdmission, ChangeRevocation, ChangeSetting, ControlConversion,
     ControlMigration, ConvertRows, DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents,
     ImportRows, JoinNode, Level, OpenWindow, PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable,
-    Recover, ReportBackupConfiguration, ReportCertificate, RequestBackup, ResolveTimers, RetireVersion, Right,
-    SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport,
+    RandomSecret, Recover, ReportBackupConfiguration, ReportCertificate, RequestBackup, ResolveTimers, RetireVersion,
+    Right, SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport,
 };
 
 /// A property of an entry kind.
@@ -250,6 +250,8 @@ kinds! {
     72 SetTopicDefaults(body: topic::ConfigChanges) [MayUseReserve, Since(Feature::TopicDefaults)];
     /// Plans, advances or switches a migration from a Kafka cluster.
     73 ImportKafka(body: ImportKafka) [Since(Feature::KafkaImports)];
+    /// Sets the key of the commands' random numbers, unless the cluster has one.
+    74 SetRandomSecret(body: RandomSecret) [MayUseReserve, Since(Feature::KeyedRandom)];
 }
 
 impl Body {
@@ -309,10 +311,8 @@ impl Body {
         if matches!(self.bare(), Body::ChangeAccess(request) if request.mentions(Right::Backup)) {
             return Some(Feature::BackupRight);
         }
-        if matches!(self.bare(), Body::ChangeSetting(request) if request.setting.is_for_tiering()) {
-            return Some(Feature::TieredStorage);
-        }
         let newer = match self.bare() {
+            Body::ChangeSetting(request) => request.setting.needs(),
             Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
             Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
             Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),

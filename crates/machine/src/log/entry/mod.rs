@@ -76,8 +76,10 @@ record!(IdempotencyKey {
 pub struct Request {
     /// The authenticated client, or `None` if the client presented no credentials.
     pub caller: Option<Arc<Caller>>,
-    /// The idempotency key. A request without a key is never retried.
+    /// The request's position in its session. A request without this or `request_key` is never retried.
     pub idempotency_key: Option<IdempotencyKey>,
+    /// The client's `Idempotency-Key`, which takes the place of a session.
+    pub request_key: Option<Box<str>>,
     /// The application's name.
     pub application: String,
     /// The command's name.
@@ -92,16 +94,24 @@ pub struct Request {
 /// requests.
 impl Codec for Request {
     fn encode(&self, out: &mut Vec<u8>) {
-        self.idempotency_key.encode(out);
+        match &self.request_key {
+            Some(key) => {
+                out.push(packed::HAS_REQUEST_KEY);
+                super::codec::put_bytes(key.as_bytes(), out);
+            }
+            None => self.idempotency_key.encode(out),
+        }
         self.application.encode(out);
         self.command.encode(out);
         self.version.encode(out);
         self.payload.encode(out);
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let (idempotency_key, request_key) = packed::read_keys(reader)?;
         Ok(Request {
             caller: None,
-            idempotency_key: Codec::decode(reader)?,
+            idempotency_key,
+            request_key: request_key.map(Box::from),
             application: Codec::decode(reader)?,
             command: Codec::decode(reader)?,
             version: Codec::decode(reader)?,
@@ -131,7 +141,8 @@ impl Request {
     #[must_use]
     pub fn encoded_bytes_max(&self) -> usize {
         let caller = self.caller.as_ref().map_or(0, |caller| caller.bytes());
-        64 + self.application.len() + self.command.len() + self.payload.len() + caller
+        let key = self.request_key.as_deref().map_or(0, str::len);
+        64 + key + self.application.len() + self.command.len() + self.payload.len() + caller
     }
 }
 

@@ -11,6 +11,8 @@ use crate::{Caller, TimeMs};
 /// The numbers of the two entry kinds that contain requests. They must match the table in [`Body`](crate::Body).
 const REQUESTS: u64 = 2;
 const REQUESTS_BY: u64 = 48;
+/// The first byte of a request that has a request key. Other requests start with the tag of an `Option`, 0 or 1.
+pub(super) const HAS_REQUEST_KEY: u8 = 2;
 
 /// The maximum number of requests to preallocate for. The count in an entry is not trusted.
 const REQUESTS_EXPECTED: usize = 1024;
@@ -159,6 +161,8 @@ pub struct RequestView<'a> {
     pub caller: Option<Arc<Caller>>,
     /// See [`Request::idempotency_key`].
     pub idempotency_key: Option<IdempotencyKey>,
+    /// See [`Request::request_key`].
+    pub request_key: Option<&'a str>,
     /// See [`Request::application`].
     pub application: &'a str,
     /// See [`Request::command`].
@@ -197,9 +201,11 @@ impl<'a> RequestView<'a> {
     /// # Errors
     /// See [`Error`].
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Error> {
+        let (idempotency_key, request_key) = read_keys(reader)?;
         Ok(RequestView {
             caller: None,
-            idempotency_key: Codec::decode(reader)?,
+            idempotency_key,
+            request_key,
             application: reader.text()?,
             command: reader.text()?,
             version: Codec::decode(reader)?,
@@ -213,10 +219,21 @@ impl<'a> RequestView<'a> {
         Request {
             caller: self.caller.clone(),
             idempotency_key: self.idempotency_key,
+            request_key: self.request_key.map(Box::from),
             application: self.application.to_owned(),
             command: self.command.to_owned(),
             version: self.version,
             payload: Bytes::copy_from_slice(self.payload),
         }
     }
+}
+
+/// Reads a request's position in its session, or its request key.
+#[inline]
+pub(super) fn read_keys<'a>(reader: &mut Reader<'a>) -> Result<(Option<IdempotencyKey>, Option<&'a str>), Error> {
+    if reader.clone().byte()? == HAS_REQUEST_KEY {
+        reader.byte()?;
+        return Ok((None, Some(reader.text()?)));
+    }
+    Ok((Codec::decode(reader)?, None))
 }

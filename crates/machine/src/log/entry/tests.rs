@@ -24,6 +24,7 @@ fn request() -> impl Strategy<Value = Request> {
     )
         .prop_map(|(idempotency_key, application, command, version, payload)| Request {
             caller: None,
+            request_key: None,
             idempotency_key: idempotency_key.map(|(session, sequence, settled)| IdempotencyKey {
                 session: SessionId(session),
                 sequence: Sequence(sequence),
@@ -39,6 +40,7 @@ fn request() -> impl Strategy<Value = Request> {
 fn authenticated_request() -> Request {
     Request {
         caller: Some(Arc::new(Caller::named("ada"))),
+        request_key: None,
         idempotency_key: None,
         application: "ledger".into(),
         command: "open".into(),
@@ -166,6 +168,7 @@ fn of_level_4() -> Vec<Body> {
             rate: Some(7),
             deadline: None,
         }),
+        Body::SetRandomSecret(crate::RandomSecret::generate(|| 7)),
     ]
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::log::codec::{Codec, Error, Reader};
+use crate::request_keys::model as request_keys;
 use crate::tables::model::timers::BY_KEY;
 use crate::{ChangeId, Index, Offset, SessionId, TimeMs, record};
 
@@ -75,6 +76,7 @@ pub struct Cursor {
     pub(crate) sessions: Option<SessionId>,
     /// The source's log time at the first page of sessions. The copy of a session that was last used earlier is current.
     pub(crate) sessions_since: Option<TimeMs>,
+    pub(crate) keys: request_keys::Cursor,
 }
 record!(Cursor {
     applications,
@@ -82,7 +84,8 @@ record!(Cursor {
     next,
     items,
     sessions,
-    sessions_since
+    sessions_since,
+    keys
 });
 
 /// An entry of the source's log, and the number of one of its item changes.
@@ -92,7 +95,14 @@ impl Cursor {
     /// Returns whether only later changes remain to be copied.
     #[must_use]
     pub fn is_scanned(&self) -> bool {
-        self.history.is_some() && self.items.is_none() && self.sessions.is_none()
+        self.history.is_some() && self.items.is_none() && self.sessions.is_none() && self.keys.remaining == Some(0)
+    }
+
+    /// Returns a value that grows while the scan makes progress: the last key of the items, and then a key after all of them.
+    #[must_use]
+    pub fn progress(&self) -> Option<Bytes> {
+        let of_keys = |remaining: u64| [&[u8::MAX], &(!remaining).to_be_bytes()[..]].concat().into();
+        self.items.clone().or_else(|| self.keys.remaining.map(of_keys))
     }
 
     /// Returns whether the copy includes the changes of the source's entries up to `index`.
@@ -153,6 +163,7 @@ pub struct Page {
     pub(crate) scan_start: Option<Bytes>,
     pub(crate) items: Vec<(Bytes, Bytes)>,
     pub(crate) sessions: Vec<(SessionId, Bytes)>,
+    pub(crate) keys: Vec<request_keys::Record>,
     pub(crate) cursor: Cursor,
     /// Whether the page includes the source's latest change.
     pub is_current: bool,
@@ -162,6 +173,7 @@ record!(Page {
     scan_start,
     items,
     sessions,
+    keys,
     cursor,
     is_current
 });

@@ -15,6 +15,7 @@ use crate::command::run::replace_row;
 use crate::kafka::CLIENT_STATE_PREFIX as KAFKA;
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::{Cursor, PAGE_REQUEST, REST_REQUEST};
+use crate::request_keys::model::COUNT_REQUEST;
 use crate::state::machine::{Machine, World};
 use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;
@@ -104,6 +105,10 @@ impl Machine {
                     }],
                     false,
                 ))
+            }
+            Some((&COUNT_REQUEST, _)) => {
+                let (key, value) = (Bytes::new(), self.request_keys.count.to_bytes().into());
+                Ok((vec![ClientStateRow { key, value }], false))
             }
             Some((&REST_REQUEST, request)) => {
                 let (copied, after): (Cursor, Bytes) = Codec::from_bytes(request).map_err(invalid)?;

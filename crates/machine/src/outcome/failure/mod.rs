@@ -140,7 +140,10 @@ pub enum FailureCode {
     ServedElsewhere,
     /// The caller lacks the required permission.
     PermissionDenied,
+    /// The cluster cannot store another request key.
+    Overloaded,
 }
+
 numbered!(FailureCode {
     UnknownApplication = 1,
     UnknownCommand = 2,
@@ -156,6 +159,7 @@ numbered!(FailureCode {
     SequenceReused = 12,
     ServedElsewhere = 13,
     PermissionDenied = 14,
+    Overloaded = 104,
 });
 
 impl FailureCode {
@@ -177,6 +181,7 @@ impl FailureCode {
             FailureCode::SequenceReused => "sequence_reused",
             FailureCode::ServedElsewhere => "served_elsewhere",
             FailureCode::PermissionDenied => "permission_denied",
+            FailureCode::Overloaded => "overloaded",
         }
     }
 }
@@ -270,6 +275,12 @@ pub enum Cause {
         /// A description of the denied action.
         action: String,
     },
+    /// The principal has already used the request key for a different command.
+    KeyReused,
+    /// The stored request keys have reached their size limit.
+    KeysFull { bytes_max: u64 },
+    /// The request key is unknown here, but a lost cluster may have recorded it.
+    KeysPaused,
 }
 variants!(Cause {
     1 UnknownApplication { name, removed },
@@ -293,6 +304,9 @@ variants!(Cause {
     19 Unmoved { row },
     20 Arriving { application, change },
     21 Denied { name, action },
+    22 KeyReused {},
+    23 KeysFull { bytes_max },
+    24 KeysPaused {},
 });
 
 impl Cause {
@@ -305,7 +319,8 @@ impl Cause {
             Cause::Denied { .. } => FailureCode::PermissionDenied,
             Cause::UnknownCommand { .. } => FailureCode::UnknownCommand,
             Cause::UnknownCommandVersion { .. } => FailureCode::UnknownCommandVersion,
-            Cause::SequenceReused { .. } => FailureCode::SequenceReused,
+            Cause::KeysFull { .. } | Cause::KeysPaused => FailureCode::Overloaded,
+            Cause::SequenceReused { .. } | Cause::KeyReused => FailureCode::SequenceReused,
             Cause::Upcast { .. } => FailureCode::CastFailed,
             Cause::Trapped { .. } => FailureCode::Trapped,
             Cause::OutOfFuel => FailureCode::FuelExhausted,

@@ -28,6 +28,13 @@ impl Cause {
     }
 }
 
+const KEY_REUSED: &str =
+    "the Idempotency-Key was used for a different request, so this one had no effect: use a new key";
+const KEYS_PAUSED: &str = "this attempt had no effect, but a lost cluster may have applied an earlier one with this Idempotency-Key: \
+    an operator can accept that risk with `seachange settings unset idempotency-keys-paused-until-ms`";
+const KEYS_FULL: &str = "the cluster cannot store another Idempotency-Key, so the request had no effect: retry after older \
+    keys have expired, or raise the setting idempotency-key-bytes";
+
 impl Display for Failure {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
@@ -68,7 +75,8 @@ impl Display for Cause {
                 "session {session} has used sequence {sequence} for another command: this one was not applied; count on, or open a \
                  session of its own after a restart"
             ),
-            Cause::Upcast { failed } => failed.fmt(formatter),
+            Cause::KeysPaused => formatter.write_str(KEYS_PAUSED), Cause::KeyReused => formatter.write_str(KEY_REUSED),
+Cause::KeysFull { bytes_max } => write!(formatter, "{KEYS_FULL}, which is {bytes_max}"), Cause::Upcast { failed } => failed.fmt(formatter),
             Cause::Trapped { reason: Some(why) } => {
                 write!(formatter, "the application trapped: {why}; nothing was changed")
             }

@@ -56,6 +56,7 @@ impl Body {
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
             Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
+            Body::SetRandomSecret(_) => Action::to(Right::Administer),
             Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),

@@ -119,6 +119,7 @@ const PARTS: &[Part] = &[
     field!(cluster.access.acls),
     field!(topic_defaults),
     field!(kafka_import),
+    field!(random_secret),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

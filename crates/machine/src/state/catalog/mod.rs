@@ -102,6 +102,8 @@ pub struct Catalog {
     pub precopy: Section<Option<crate::migration::model::precopy::Precopy>>,
     /// The most recent migration from a Kafka cluster, which may have ended.
     pub kafka_import: Section<Option<crate::migration::model::kafka_import::KafkaImport>>,
+    /// The key of the commands' random numbers. The leader sets it when the cluster has an application.
+    pub random_secret: Section<Option<crate::RandomSecret>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

@@ -122,6 +122,7 @@ impl Machine {
         };
         let request = RequestView {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application,
             command: read.command,

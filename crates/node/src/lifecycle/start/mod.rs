@@ -32,6 +32,7 @@ use crate::peer::Peers;
 use crate::pipeline::applier::Applier;
 use crate::pipeline::driver::{Admission, Driver};
 use crate::pipeline::forwarded_batches::Batches;
+use crate::pipeline::observed_host::ObservedHost;
 use crate::pipeline::reads::views::Views;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, GroupParts, GroupWatch, LeaderCalls, PeerService, Queue};
@@ -238,7 +239,7 @@ async fn start_applying(
         flushed,
         applied_state: applied_state.clone(),
         queue: queue.clone(),
-        applications: config.registry.host(),
+        applications: ObservedHost::new(config.registry.host(), peers.metrics().clone()),
         converter: config.registry.host(),
         rehearsal: RehearsalHost::new(peers.node(), &config.registry),
         level_max: config.level_max,

@@ -13,7 +13,7 @@ use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
-    /// The scan has reached this key of the items, or the sessions.
+    /// The scan has reached this position.
     Scanning(Option<Bytes>),
     /// The source has more changes than fit into a page.
     Lagging,
@@ -86,7 +86,7 @@ impl TakeoverDriver {
         self.reads.fresh().await?;
         Ok(match self.watch.catalog().precopied(id) {
             Some(cursor) if is_applied && is_current && cursor.is_scanned() => Progress::Current,
-            Some(cursor) if is_applied && is_current => Progress::Scanning(cursor.items.clone()),
+            Some(cursor) if is_applied && is_current => Progress::Scanning(cursor.progress()),
             Some(_) | None => Progress::Lagging,
         })
     }

@@ -21,6 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn request(payload: usize) -> Request {
     Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "nobody".into(),
         command: "x".into(),
@@ -169,6 +170,7 @@ fn entry_respects_count_and_size_limits() {
 fn largest_request_fits_in_an_entry() {
     let request = machine::Request {
         caller: None,
+        request_key: None,
         idempotency_key: Some(machine::IdempotencyKey {
             session: machine::SessionId(u64::MAX),
             sequence: machine::Sequence(u64::MAX),

@@ -112,6 +112,7 @@ impl Readers {
             .map(|_| {
                 let (queue, jobs) = mpsc::channel(READS_WAITING_MAX / READERS);
                 let reader = Reader {
+                    environment: environment.clone(),
                     shared: shared.clone(),
                     applications: registry.host(),
                     converter: registry.host(),
@@ -293,6 +294,7 @@ impl Readers {
 }
 
 struct Reader {
+    environment: Environment,
     shared: Arc<RwLock<SharedState>>,
     applications: Host,
     converter: Host,
@@ -356,10 +358,14 @@ impl Reader {
 
     fn read(&mut self, read: &Read, now: TimeMs) -> Result<Attempt, ReadError> {
         let shared = self.shared.read();
-        let (value, is_ahead_of_log) =
-            shared
-                .machine
-                .read_at(now, read, &shared.state, &mut self.applications, &mut self.converter);
+        let (value, is_ahead_of_log) = shared.machine.read_at(
+            now,
+            Some(&|| self.environment.chance.next_u64()),
+            read,
+            &shared.state,
+            &mut self.applications,
+            &mut self.converter,
+        );
         // The caller retries a read that fails with this error once the node has compiled its modules.
         if let Err(error @ ReadError::Unavailable(_)) = value {
             return Err(error);

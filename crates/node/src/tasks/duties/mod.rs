@@ -6,12 +6,14 @@
 //! log.
 
 mod changes;
+mod key_expiry;
 mod levels;
+mod random_secret;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Instant;
+use environment::{Environment, Instant};
 use machine::{Body, Commands, Decision};
 use store::log::Log;
 use tracing::{debug, info, warn};
@@ -30,10 +32,11 @@ use crate::state::clocks::Clocks;
 use crate::streams::retention::Trims;
 
 /// Returns the duties in the order in which they run, for one term of leadership. `started` is when this node started.
-pub fn all(trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<dyn Duty>> {
+pub fn all(environment: Environment, trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<dyn Duty>> {
     vec![
         Box::new(fence_duty::Fences),
         Box::new(deadline_duty::Deadlines),
+        Box::new(random_secret::SecretGeneration(environment)),
         Box::new(changes::Changes::default()),
         Box::new(verification_duty::Verification),
         Box::new(rehearsal_duty::Rehearsals::default()),
@@ -42,6 +45,7 @@ pub fn all(trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<
         Box::new(garbage_collection::GarbageCollection::default()),
         Box::new(compaction::Cleaner::default()),
         Box::new(digest_duty::DigestBackfills),
+        Box::new(key_expiry::KeyExpiry),
         Box::new(trims),
         Box::new(comparison_duty::Marks::new(scrub_interval, started)),
     ]

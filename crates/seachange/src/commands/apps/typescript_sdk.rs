@@ -46,7 +46,6 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/handler.ts",
     "src/index.ts",
     "src/native.ts",
-    "src/random.ts",
     "src/refusal.ts",
     "src/scan.ts",
     "src/schema.ts",

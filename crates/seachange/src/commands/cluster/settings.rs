@@ -91,6 +91,9 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
         Some(Setting::StreamSegmentBytes) => "segments have 64 MiB",
         Some(Setting::StreamLocalRetainBytes | Setting::StreamLocalRetainHours) => "no local limit",
+        Some(Setting::IdempotencyKeySeconds) => "keys last 24 hours",
+        Some(Setting::IdempotencyKeyBytes) => "keys may use 1 GiB",
+        Some(Setting::IdempotencyKeysPausedUntil) => "new keys are accepted",
         None => "not set",
     }
 }

@@ -371,6 +371,17 @@ impl ReopenArguments {
             }
             admin.reopen(&ReopenRequest::default()).await?
         };
+        let pause = machine::Setting::IdempotencyKeysPausedUntil.name();
+        if admin
+            .settings()
+            .await
+            .is_ok_and(|all| all.settings.iter().any(|it| it.name == pause && it.value.is_some()))
+        {
+            output::progress(format!(
+                "note: new idempotency keys are rejected for one key lifetime, because the lost cluster may have applied them. \
+                 To accept them now, run `seachange settings unset {pause}`"
+            ));
+        }
         let text = format!(
             "This cluster serves its clients again, from entry {} on.",
             decided.index + 1

@@ -15,7 +15,7 @@ const SECTIONS: &Sections = &[
     ("replication", "peer_"),
     ("log", "log_"),
     ("requests", "request refusals_ entries_ entry_ forwarded_ held_"),
-    ("connections", "connections received_ sent_ sessions"),
+    ("connections", "connections received_ sent_ sessions idempotency_"),
     ("apply", "applied_ apply_ command module_ timer_"),
     ("changes", "changes"),
     ("consumers", "consumer_"),

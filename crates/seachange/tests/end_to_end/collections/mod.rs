@@ -7,6 +7,7 @@ mod expiry;
 mod input;
 mod limits;
 mod rejected;
+mod request_keys;
 mod schemas;
 mod search;
 mod versions;

@@ -49,7 +49,7 @@ async fn rejected_writes_create_no_collection() {
         ("PUT", "documents/a", &[], &string(largest + 1), 413),
         ("PUT", "documents/a", &[], &string(DOCUMENT_BYTES_MAX), 413),
         ("PUT", "documents/a", &[("content-type", "multipart/mixed")], "x", 415),
-        ("PUT", "documents/a", &[("idempotency-key", "k")], "{}", 400),
+        ("PUT", "documents/a", &[("idempotency-key", "")], "{}", 400),
         ("POST", "bulk", &[], &bulk(&[&create, &create]), 412),
         ("POST", "bulk", &[], &bulk(&[&create, &delete, &merge]), 404),
         ("POST", "bulk", &[], &bulk(&[&json!({"how": "create"})]), 422),

@@ -1,5 +1,6 @@
 //! Rejected requests have no effect and reveal nothing.
 
+mod activity;
 mod audit;
 mod collections;
 mod documents;

@@ -55,6 +55,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(import_kafka(cluster)),
     },
     Step {
+        name: "request-key",
+        features: &[Feature::RequestKeys, Feature::KeyedRandom],
+        run: |cluster| Box::pin(use_request_key(cluster)),
+    },
+    Step {
         name: "archive",
         features: &[Feature::UniqueValues, Feature::VersionArchive],
         run: |cluster| Box::pin(archive(cluster)),
@@ -203,6 +208,21 @@ async fn import_kafka(cluster: &mut LocalCluster) {
     ok(program(), cluster, &["migrate", "switch", &from]);
     ok(program(), cluster, &["migrate", "finalize"]);
     source.stop().await;
+}
+
+async fn use_request_key(cluster: &mut LocalCluster) {
+    ok(
+        program(),
+        cluster,
+        &["settings", "set", "idempotency-key-seconds", "1h"],
+    );
+    let http = client::Http::new(
+        environment::real::environment(),
+        client::Options::new(cluster.addresses()),
+    )
+    .unwrap();
+    let request = client::HttpRequest::post("/v1/collections/keyed/documents", "{}").header("idempotency-key", "k");
+    assert_eq!(http.send(&request).await.unwrap().status, 201);
 }
 
 async fn archive(cluster: &mut LocalCluster) {

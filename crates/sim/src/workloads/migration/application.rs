@@ -81,6 +81,8 @@ pub(super) enum Operation {
 /// The reply to the command `run`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Receipt {
+    /// Nodes compare replies, so they must draw the same numbers.
+    pub random: [u64; 2],
     pub time_ms: u64,
     pub index: u64,
 }
@@ -149,6 +151,7 @@ impl sdk::Application for Records {
                 Reply::json(&Receipt {
                     time_ms: context.time_ms(),
                     index: context.index(),
+                    random: [context.keyed_random(), context.keyed_random()],
                 })
             }
             "fire" => {

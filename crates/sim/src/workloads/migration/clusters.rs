@@ -1,7 +1,7 @@
 //! Requests from the clients of the migration workload, which do not know which cluster serves.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::wire::{Code, Retry, SEQUENCE_HEADER, SESSION_HEADER, ServedBy, SessionOpened};
@@ -9,6 +9,7 @@ use client::{Admin, Error, HttpRequest, HttpResponse};
 use serde::de::DeserializeOwned;
 
 use super::Mapping;
+use super::request_keys::{self, RequestKeys};
 use crate::oracles::watch::Finding;
 use crate::workloads::context::Context;
 
@@ -32,6 +33,7 @@ pub(super) struct Clusters<'c> {
     pub has_tickets: AtomicBool,
     /// Whether the second cluster runs the next version of `tickets`.
     pub has_next_tickets: AtomicBool,
+    pub keys: Arc<RequestKeys>,
 }
 
 impl<'c> Clusters<'c> {
@@ -47,6 +49,7 @@ impl<'c> Clusters<'c> {
             mapping: OnceLock::new(),
             has_tickets: false.into(),
             has_next_tickets: false.into(),
+            keys: Arc::default(),
         })
     }
 
@@ -77,7 +80,9 @@ impl<'c> Clusters<'c> {
     pub async fn send_once(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
         let sides = 1 + u64::from(self.has_switched.load(Ordering::Relaxed));
         let addresses = self.addresses(self.context.below(sides) as usize);
-        self.context.send_to(&self.context.pick(&addresses), request).await
+        let response = self.context.send_to(&self.context.pick(&addresses), request).await?;
+        self.keys.observe(request, &response);
+        Ok(response)
     }
 
     /// Repeats a request until it succeeds. Fails on an error that no injected fault explains.
@@ -115,6 +120,7 @@ impl<'c> Clusters<'c> {
 pub(super) struct Session {
     id: u64,
     sequence: u64,
+    keys: Arc<RequestKeys>,
 }
 
 impl Session {
@@ -123,12 +129,16 @@ impl Session {
         Ok(Session {
             id: opened.session,
             sequence: 0,
+            keys: clusters.keys.clone(),
         })
     }
 
-    /// Gives a request the next sequence number.
+    /// Gives a request the next sequence number. Every third command gets an idempotency key instead.
     pub fn number(&mut self, request: HttpRequest) -> HttpRequest {
         self.sequence += 1;
+        if self.keys.is_supported() && self.sequence.is_multiple_of(3) && request.path.contains("/commands/") {
+            return request.header(request_keys::HEADER, format!("{}-{}", self.id, self.sequence));
+        }
         let request = request.header(SESSION_HEADER, self.id.to_string());
         request.header(SEQUENCE_HEADER, self.sequence.to_string())
     }

@@ -8,6 +8,7 @@ mod clusters;
 mod collections;
 mod records;
 mod registers;
+mod request_keys;
 mod shop;
 mod steps;
 mod tickets;
@@ -74,7 +75,8 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         | StateKind::Applications
         | StateKind::Streams
         | StateKind::PendingTimers
-        | StateKind::FailedTimers => &[Part::Records],
+        | StateKind::FailedTimers
+        | StateKind::RequestKeys => &[Part::Records],
         StateKind::Collections => &[Part::Collections],
         StateKind::Consumers | StateKind::Roles | StateKind::Tokens | StateKind::Revocations | StateKind::Settings => {
             &[Part::Administration]
@@ -236,6 +238,7 @@ async fn operate(
         while !rounds.lock().pending.is_empty() {
             clusters.back_off().await;
         }
+        clusters.keys.verify(clusters).await?;
         context.complete_step();
     }
     *rounds.lock() = Rounds {

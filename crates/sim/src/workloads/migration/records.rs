@@ -1,6 +1,6 @@
 //! The client of the application `records`, and its model of rows, expiry times, files, timers, events and replies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use client::HttpRequest;
@@ -22,6 +22,7 @@ const ROWS: &str = "migrated rows equal the model";
 const TIMERS: &str = "migrated timers equal the model";
 const EVENTS: &str = "migrated events equal the model";
 const REPLIES: &str = "migrated sessions return their replies";
+const RANDOM: &str = "no random number is drawn twice";
 const INDEXES: &str = "an application's index never decreases";
 const TIMES: &str = "an application's log time never decreases";
 
@@ -45,6 +46,7 @@ pub(super) struct Records<'c> {
     index: u64,
     /// The log time of the last command.
     time_ms: u64,
+    random: BTreeSet<u64>,
 }
 
 impl<'c> Records<'c> {
@@ -57,6 +59,7 @@ impl<'c> Records<'c> {
             sent: Vec::new(),
             index: 0,
             time_ms: 0,
+            random: BTreeSet::new(),
         };
         for value in 0..INITIAL_ITEMS {
             let (key, lifetime) = (format!("item-{value}"), draw_lifetime(clusters.context));
@@ -127,6 +130,9 @@ impl<'c> Records<'c> {
         let receipt = serde_json::from_slice::<Receipt>(&reply.reply).ok();
         let receipt = receipt.filter(|_| reply.outcome == CommandOutcome::Applied);
         let receipt = receipt.ok_or_else(|| (ACCEPTED, format!("{operation:?} returned {reply:?}")))?;
+        ensure(receipt.random.iter().all(|it| self.random.insert(*it)), RANDOM, || {
+            format!("{:?}", receipt.random)
+        })?;
         ensure(receipt.index > self.index, INDEXES, || {
             format!("index {} follows index {}", receipt.index, self.index)
         })?;

@@ -75,6 +75,7 @@ fn command(run: &mut Run, act: Act) {
     run.notes.act = Some(act);
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: DOCUMENTS.into(),
         command: "put".into(),

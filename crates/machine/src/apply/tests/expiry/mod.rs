@@ -79,7 +79,7 @@ fn read_at(run: &Run, now: u64, read: &Read) -> (ReadValue, bool) {
     let (mut applications, mut converter) = (Notes::default(), Notes::default());
     let (value, is_ahead) = run
         .machine
-        .read_at(TimeMs(now), read, &run.rows, &mut applications, &mut converter);
+        .read_at(TimeMs(now), None, read, &run.rows, &mut applications, &mut converter);
     (value.unwrap(), is_ahead)
 }
 

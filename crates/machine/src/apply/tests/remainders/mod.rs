@@ -200,6 +200,7 @@ impl Shop {
     fn send(&mut self, writes: Value) -> Outcome {
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "notes".into(),
             command: "put".into(),

@@ -356,3 +356,25 @@ fn scan_visits_each_item_once() {
     }
     assert_eq!(keys.len(), 11_000);
 }
+
+#[test]
+fn copied_keys_need_a_takeover() {
+    let requests = |keys: std::ops::Range<u32>| {
+        Body::Requests(
+            keys.map(|key| crate::apply::tests::request_keys::keyed(&key.to_string(), "a b"))
+                .collect(),
+        )
+    };
+    let mut it = Cutover::new(json!([]));
+    it.target.run.time += 25 * 3_600_000;
+    let early = it.source.run.entry(requests(0..3000));
+    it.catch_up();
+    let late = it.source.run.entry(requests(3000..6000));
+    let Ok(Output::Replies(replies)) = it.target.run.entry(requests(0..1)) else {
+        panic!("no reply")
+    };
+    assert!(matches!(&replies[0].outcome, Outcome::Failed(it) if it.code() == FailureCode::ServedElsewhere));
+    it.open();
+    assert!(it.target.run.entry(requests(0..3000)) == early);
+    assert!(it.target.run.entry(requests(3000..6000)) == late);
+}

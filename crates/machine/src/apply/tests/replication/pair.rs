@@ -52,6 +52,7 @@ pub(super) fn cluster(id: u64, version: u32, moves: Vec<TableMove>) -> Run {
 pub(super) fn write(run: &mut Run, rows: &[impl AsRef<str>]) -> bool {
     let request = |row: &str| Request {
         caller: None,
+        request_key: None,
         idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),

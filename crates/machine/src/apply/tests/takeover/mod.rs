@@ -146,6 +146,7 @@ fn takeover_transfers_sessions_and_consumers() {
     assert_eq!(blue.fence(change), fence, "a retry returns the same fence");
     let request = Request {
         caller: None,
+        request_key: None,
         idempotency_key: idempotency_key(session, 2),
         application: "notes".into(),
         command: "put".into(),
@@ -543,6 +544,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
         }));
         let request = Request {
             caller: None,
+            request_key: None,
             idempotency_key: None,
             application: "notes".into(),
             command: "put".into(),
@@ -681,4 +683,17 @@ fn failed_timers_are_transferred() {
             assert_eq!(green.run_timers(blue.time + 9000)[0], "\"invoice 7\"");
         }
     }
+}
+
+#[test]
+fn reopening_pauses_unknown_keys() {
+    let ((mut blue, _), change) = (both_clusters(), ChangeId(1));
+    let is_applied = |run: &mut Run, key| matches!(run.entry(Body::Requests(vec![super::request_keys::keyed(key, "a b")])), Ok(Output::Replies(all)) if matches!(all[0].outcome, Outcome::Applied(_)));
+    assert!(is_applied(&mut blue, "known"));
+    let fence = blue.fence(change);
+    blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
+    blue.hand_over(change, HandoverStep::Reopen).unwrap();
+    assert!(is_applied(&mut blue, "known") && !is_applied(&mut blue, "unknown"));
+    blue.time += 24 * 3_600_000;
+    assert!(is_applied(&mut blue, "unknown"));
 }

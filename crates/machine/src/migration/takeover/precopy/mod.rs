@@ -119,6 +119,7 @@ impl Machine {
             )?;
         }
         self.store_session_copies(&page.sessions, world)?;
+        self.import_keys(change, page.keys, &cursor.keys, world.txn)?;
         self.timer_next = next_due(&*world.txn)?;
         *self.catalog_mut().precopy = Some(Precopy {
             change,

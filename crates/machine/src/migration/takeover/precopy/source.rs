@@ -49,7 +49,9 @@ impl Machine {
         }
         if cursor.history != history {
             (cursor.history, cursor.sessions, cursor.sessions_since) = (history, Some(SessionId(0)), None);
+            cursor.keys = Default::default();
         }
+        cursor.keys.remaining = None;
         for (position, change) in recent
             .changes
             .range(recent.changes.partition_point(|(it, _)| *it < cursor.next)..)
@@ -83,7 +85,16 @@ impl Machine {
                 },
             )?;
         }
-        if let Some(first) = cursor.sessions.take_if(|_| cursor.items.is_none()) {
+        if cursor.items.is_none() {
+            self.add_replies(&mut page, size, state)?;
+        }
+        Ok(page)
+    }
+
+    /// Continues the scan of the sessions, and then of the request keys.
+    fn add_replies(&self, page: &mut Page, size: &mut Size, state: &dyn StateRead) -> Result<(), StateError> {
+        let cursor = &mut page.cursor;
+        if let Some(first) = cursor.sessions.take() {
             cursor.sessions_since.get_or_insert(self.time());
             for (id, session) in self.sessions.iter_from(Bound::Included(first)) {
                 let session = session.encode_for_transfer();
@@ -94,6 +105,7 @@ impl Machine {
                 page.sessions.push((id, session.into()));
             }
         }
-        Ok(page)
+        page.keys = self.export_keys(&mut cursor.keys, state, &mut |bytes| size.admits(bytes))?;
+        Ok(())
     }
 }

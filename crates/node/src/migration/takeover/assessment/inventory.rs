@@ -23,6 +23,7 @@ pub(in crate::migration::takeover) struct Inventory {
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
     pub contracts: super::contracts::Details,
+    pub uncopied_keys: u64,
 }
 
 impl Inventory {
@@ -67,6 +68,7 @@ impl Inventory {
             remainders: list.remainders,
             retained_tables: list.retained_tables,
             empty_tables: BTreeSet::new(),
+            uncopied_keys: 0,
             contracts: super::contracts::Details::default(),
         })
     }

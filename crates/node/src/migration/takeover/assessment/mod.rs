@@ -9,6 +9,7 @@ mod inventory;
 mod layouts;
 mod manifests;
 mod readiness;
+mod request_keys;
 mod rows;
 
 use std::sync::Arc;
@@ -117,6 +118,7 @@ impl<'a> Assessment<'a> {
     async fn with_details(self, mut inventory: Inventory, source: &Admin) -> Result<Inventory, Error> {
         inventory.empty_tables = coverage::empty_tables(self, &inventory, source).await?;
         inventory.contracts = contracts::details(self, &inventory, source).await?;
+        inventory.uncopied_keys = request_keys::count(self, source).await?;
         Ok(inventory)
     }
 
@@ -127,6 +129,7 @@ impl<'a> Assessment<'a> {
         findings.extend(coverage::findings(self, source));
         findings.extend(rows::incomplete_digests(self, source));
         findings.extend(rows::findings(self));
+        findings.extend(request_keys::finding(self, source.uncopied_keys));
         self.with_acceptance(findings)
     }
 

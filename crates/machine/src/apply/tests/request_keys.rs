@@ -1,0 +1,113 @@
+//! Commands with an `Idempotency-Key`.
+
+use super::*;
+
+pub(super) fn keyed(key: &str, payload: &str) -> Request {
+    Request {
+        caller: None,
+        idempotency_key: None,
+        request_key: Some(key.into()),
+        application: "notes".into(),
+        command: "put".into(),
+        version: 1,
+        payload: payload.to_owned().into(),
+    }
+}
+
+fn send(run: &mut Run, request: Request) -> Reply {
+    match run.entry(Body::RequestsBy(RequestsBy(vec![request]))) {
+        Ok(Output::Replies(mut replies)) => replies.remove(0),
+        other => panic!("no reply: {other:?}"),
+    }
+}
+
+fn failure(run: &mut Run, request: Request) -> Option<FailureCode> {
+    match send(run, request).outcome {
+        Outcome::Failed(failure) => Some(failure.code()),
+        _ => None,
+    }
+}
+
+fn set(run: &mut Run, setting: Setting, value: u64) {
+    run.control(Body::ChangeSetting(ChangeSetting {
+        setting,
+        value: Some(value),
+    }));
+}
+
+#[test]
+fn key_survives_a_restart() {
+    let mut run = Run::with_notes(&[]);
+    let first = send(&mut run, keyed("k", "a one"));
+    run.machine.save(&mut run.rows);
+    run.machine = Machine::load(&run.rows).unwrap();
+    send(&mut run, keyed("next", "a two"));
+    assert_eq!(send(&mut run, keyed("k", "a one")), first);
+    assert_eq!(
+        failure(&mut run, keyed("k", "a three")),
+        Some(FailureCode::SequenceReused)
+    );
+    assert_eq!(run.table("notes")["a"], "two");
+}
+
+#[test]
+fn keys_are_scoped_and_reauthorized() {
+    let mut run = Run::with_notes(&[]);
+    let by = |name: &str| Request {
+        caller: Some(Caller::named(name).into()),
+        ..keyed("k", "a one")
+    };
+    assert_ne!(send(&mut run, by("ada")), send(&mut run, by("alan")));
+    run.machine.catalog_mut().cluster.access.required = true;
+    assert_eq!(failure(&mut run, by("ada")), Some(FailureCode::PermissionDenied));
+}
+
+#[test]
+fn limit_rejects_only_new_keys() {
+    let mut run = Run::with_notes(&[]);
+    let first = send(&mut run, keyed("day", "a one"));
+    set(&mut run, Setting::IdempotencyKeyBytes, 200);
+    set(&mut run, Setting::IdempotencyKeySeconds, 1);
+    assert_eq!(failure(&mut run, keyed("second", "b one")), None);
+    assert_eq!(failure(&mut run, keyed("late", "c one")), Some(FailureCode::Overloaded));
+    run.time += 1000;
+    assert_eq!(failure(&mut run, keyed("second", "b two")), None);
+    assert_eq!(send(&mut run, keyed("day", "a one")), first);
+    run.time += 24 * 3_600_000;
+    run.control(Body::Tick);
+    let summary = run.machine.request_keys();
+    assert_eq!((summary.count, summary.bytes, summary.next_expiry), (0, 0, None));
+    assert_eq!(
+        run.rows
+            .rows
+            .keys()
+            .filter(|(table, _)| *table == crate::state::system::ReservedTable::RequestKeys.id())
+            .count(),
+        1
+    );
+}
+
+#[test]
+fn skipped_command_is_not_retried() {
+    let mut run = Run::with_notes(&[]);
+    let entry = Entry {
+        time: TimeMs(run.time),
+        body: Body::Requests(vec![keyed("k", "a one")]),
+    };
+    assert_eq!(Entry::from_bytes(&entry.to_bytes()).unwrap(), entry);
+    let skip = SkipEntry {
+        entry: run.machine.applied().next(),
+        reason: String::new(),
+    };
+    let mut world = World {
+        txn: &mut run.rows,
+        applications: &mut run.notes,
+        converter: &mut Notes::default(),
+        rehearser: None,
+        level_max: LEVEL_MAX,
+    };
+    run.machine
+        .skip(skip.entry, &entry.to_bytes(), skip.entry.next(), &skip, &mut world)
+        .unwrap();
+    assert_eq!(failure(&mut run, keyed("k", "a one")), Some(FailureCode::EntrySkipped));
+}

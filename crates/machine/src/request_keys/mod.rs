@@ -1,0 +1,184 @@
+//! Request keys, which clients send as `Idempotency-Key` to have a command applied once without a session.
+
+pub mod model;
+mod store;
+mod transfer;
+
+use sha2::{Digest as _, Sha256};
+
+use self::model::{Record, load_record, numbers_of};
+use crate::tables::model::json;
+use crate::{
+    Caller, Cause, DOCUMENTS, Decision, FailureCode, Feature, Index, Machine, Outcome, Reply, RequestView, Setting,
+    StateError, StateRead, StateTxn, Stop, TimeMs, World,
+};
+
+// These values determine replicated state. Changing one requires a new level.
+const DEFAULT_SECONDS: u64 = 24 * 3600;
+const DEFAULT_BYTES_MAX: u64 = 1 << 30;
+const DELETIONS_PER_KEY: usize = 16;
+const DELETIONS_PER_TICK: usize = 512;
+/// The number of bytes at the start of a keyed upload's id that identify its content. The others are random.
+pub const UPLOAD_CONTENT_BYTES: usize = 8;
+
+impl Machine {
+    /// Runs a request at most once per session and sequence number, or per request key.
+    #[inline]
+    pub(crate) fn deduplicate(
+        &mut self,
+        index: Index,
+        request: &RequestView<'_>,
+        world: &mut World<'_>,
+        run: impl FnOnce(&mut Machine, &mut World<'_>) -> Result<Outcome, Stop>,
+    ) -> Result<Reply, Stop> {
+        if request.request_key.is_none() {
+            return self.run_once(index, request, |machine| run(machine, world));
+        }
+        if let Some(reply) = self.check_key(index, request, world.txn)? {
+            return Ok(reply);
+        }
+        let reply = Reply {
+            index,
+            outcome: run(self, world)?,
+        };
+        self.remember_key(request, &reply, world.txn)?;
+        Ok(reply)
+    }
+
+    /// Returns the reply to a request with a key, unless the request must run.
+    fn check_key(
+        &mut self,
+        index: Index,
+        request: &RequestView<'_>,
+        txn: &mut dyn StateTxn,
+    ) -> Result<Option<Reply>, StateError> {
+        let failed = |cause: Cause| Reply {
+            index,
+            outcome: Outcome::Failed(cause.into()),
+        };
+        if let Some(outcome) = self.denied(request) {
+            return Ok(Some(Reply { index, outcome }));
+        }
+        if let Some(record) = self.find_key(id_of(request), txn)? {
+            return Ok(Some(if record.fingerprint == fingerprint(request) {
+                record.reply
+            } else {
+                failed(Cause::KeyReused)
+            }));
+        }
+        if self.catalog.setting(Setting::IdempotencyKeysPausedUntil) > Some(self.time().0) {
+            return Ok(Some(failed(Cause::KeysPaused)));
+        }
+        self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
+        let bytes_max = self
+            .catalog
+            .setting(Setting::IdempotencyKeyBytes)
+            .unwrap_or(DEFAULT_BYTES_MAX);
+        Ok((self.request_keys.bytes >= bytes_max).then(|| failed(Cause::KeysFull { bytes_max })))
+    }
+
+    /// Returns the newest active record of a key.
+    pub(crate) fn find_key(&self, id: u128, state: &dyn StateRead) -> Result<Option<Record>, StateError> {
+        for number in numbers_of(state, id)?.into_iter().rev() {
+            let record = load_record(state, number)?;
+            if self.request_keys.is_active(&record, self.time()) {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn has_key(&self, request: &RequestView<'_>, state: &dyn StateRead) -> bool {
+        request.request_key.is_some() && matches!(self.find_key(id_of(request), state), Ok(Some(_)))
+    }
+
+    fn remember_key(
+        &mut self,
+        request: &RequestView<'_>,
+        reply: &Reply,
+        txn: &mut dyn StateTxn,
+    ) -> Result<(), StateError> {
+        // The client must be able to use the key once this cluster serves the application.
+        if matches!(&reply.outcome, Outcome::Failed(failure) if failure.code() == FailureCode::ServedElsewhere) {
+            return Ok(());
+        }
+
+        let record = Record {
+            id: id_of(request),
+            fingerprint: fingerprint(request),
+            expires: self.expiry_of_new_key(),
+            reply: reply.clone(),
+            copied_by: None,
+        };
+        self.add_key(&record, txn)
+    }
+
+    fn expiry_of_new_key(&self) -> TimeMs {
+        let seconds = self
+            .catalog
+            .setting(Setting::IdempotencyKeySeconds)
+            .unwrap_or(DEFAULT_SECONDS);
+        TimeMs(self.time().0.saturating_add(seconds.saturating_mul(1000)))
+    }
+
+    /// Rejects unknown keys for one lifetime, because this cluster has the writes of a lost cluster without their keys.
+    pub(crate) fn pause_new_keys(&mut self) {
+        if self.catalog.has(Feature::RequestKeys) {
+            let until = self.expiry_of_new_key().0;
+            self.catalog_mut()
+                .cluster
+                .settings
+                .insert(Setting::IdempotencyKeysPausedUntil, until);
+        }
+    }
+
+    /// Applies a tick, which deletes a batch of expired keys.
+    pub(crate) fn expire_keys(&mut self, index: Index, txn: &mut dyn StateTxn) -> Result<Decision, StateError> {
+        self.delete_expired_keys(DELETIONS_PER_TICK, txn)?;
+        Ok(Decision::Done { index })
+    }
+}
+
+fn id_of(request: &RequestView<'_>) -> u128 {
+    key_id(request.caller.as_deref(), request.request_key.unwrap_or_default())
+}
+
+/// Returns the id under which a principal's key is stored.
+#[must_use]
+pub fn key_id(caller: Option<&Caller>, key: &str) -> u128 {
+    hash(&[caller.map_or("", |caller| &caller.name).as_bytes(), key.as_bytes()])
+}
+
+fn fingerprint(request: &RequestView<'_>) -> u128 {
+    let payload = without_upload_nonce(request);
+    hash(&[
+        request.application.as_bytes(),
+        request.command.as_bytes(),
+        &request.version.to_le_bytes(),
+        payload.as_ref().map_or(request.payload, String::as_bytes),
+    ])
+}
+
+/// Returns the payload of a file's write without the random part of its upload's name.
+///
+/// Each attempt needs its own name. A key can be used again after it has expired, and two files must never share chunks.
+fn without_upload_nonce(request: &RequestView<'_>) -> Option<String> {
+    if (request.application, request.command) != (DOCUMENTS, "write") {
+        return None;
+    }
+    let name: &str = serde_json::from_slice(json::find(request.payload, "/writes/0/value/upload")?).ok()?;
+    let content = name.get(..name.rfind('.').map_or(0, |dot| dot + 1) + 2 * UPLOAD_CONTENT_BYTES)?;
+    Some(std::str::from_utf8(request.payload).ok()?.replace(name, content))
+}
+
+fn hash(parts: &[&[u8]]) -> u128 {
+    let mut hasher = Sha256::new();
+    for part in parts {
+        hasher.update((part.len() as u64).to_le_bytes());
+        hasher.update(part);
+    }
+    hasher
+        .finalize()
+        .first_chunk()
+        .map_or(0, |bytes| u128::from_be_bytes(*bytes))
+}

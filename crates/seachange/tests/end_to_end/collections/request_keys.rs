@@ -1,0 +1,35 @@
+//! Writes with an `Idempotency-Key`.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keyed_writes_are_applied_once() {
+    let (cluster, environment) = cluster(3).await;
+    let mut node = Node::first(&cluster, &environment);
+    for media in ["application/json", "image/png"] {
+        let (headers, mut responses) = ([("content-type", media), ("idempotency-key", media)], Vec::new());
+        for address in cluster.addresses() {
+            node.address = address;
+            let response = node.request("POST", "/orders/documents", &headers, "{}").await;
+            responses.push((response.status, response.body));
+            let other = node.request("POST", "/orders/documents", &headers, "[]").await;
+            assert_eq!(
+                (other.status, other.json::<Value>().unwrap()["reason"].take()),
+                (422, json!("idempotency_key_reused"))
+            );
+        }
+        assert_eq!(responses, vec![(201, responses[0].1.clone()); 3]);
+    }
+    let listed = node.json("GET", "/orders/documents", "").await.1;
+    assert_eq!(listed["documents"].as_array().unwrap().len(), 2);
+    node.ok("DELETE", "/orders", "").await;
+    let retry = node
+        .request(
+            "POST",
+            "/orders/documents",
+            &[("idempotency-key", "application/json")],
+            "{}",
+        )
+        .await;
+    assert_eq!((retry.status, node.json("GET", "/orders", "").await.0), (201, 404));
+}
