@@ -275,6 +275,30 @@ test("an edit keeps only an explicit expiry time", async ({ page, startCluster }
     await open(page, cluster, `/data/documents/books/row?key=${id}`);
     await button(page, "Edit").click();
     await expect(page.getByLabel("Keep the expiry time")).toBeChecked({ checked: id === "explicit" });
+    expect((await commandIn(page.getByRole("dialog"))).includes("--expires-at-ms")).toBe(id === "explicit");
     await page.keyboard.press("Escape");
   }
+});
+
+test("edits show working collection commands", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  const dialog = page.getByRole("dialog");
+  const runShown = async (expected: RegExp) => {
+    const command = await commandIn(dialog);
+    expect(command).toMatch(expected);
+    await cluster.shell(command);
+    await page.keyboard.press("Escape");
+  };
+  await open(page, cluster, "/data");
+  await button(page, "New collection").click();
+  await dialog.getByLabel("Name").fill("books");
+  await runShown(/collection rules books/);
+  await page.getByRole("link", { name: "books" }).click();
+  await button(page, "New document").click();
+  await dialog.getByLabel("Id", { exact: true }).fill("..");
+  await runShown(/collection put books .* --if-absent/);
+  await keys(page).click();
+  await button(page, "Delete").click();
+  await runShown(/collection delete books .* --if-match/);
+  expect(await read(cluster, `${BOOKS}/documents`)).not.toContain('".."');
 });

@@ -1,10 +1,10 @@
 import { Plus, X } from "lucide-react";
 import { useState, type ReactNode } from "react";
 import { useNavigate } from "react-router";
-import { api, apiUrl } from "../../api/client";
+import { api } from "../../api/client";
 import type { Schemas } from "../../api/types";
 import { Action, Button, Checkbox, Field } from "../../components";
-import { curl } from "../../format/shell";
+import { cli } from "../../format/shell";
 import { compact, syntaxError } from "./jsonText";
 import { tablePath } from "./keys";
 import { DOCUMENTS, readCollections } from "./source";
@@ -107,8 +107,8 @@ export function CreateCollection(): ReactNode {
       icon={Plus}
       permission={`change ${DOCUMENTS}`}
       invalidReason={isNamed ? schemaError : "Enter a valid name."}
-      undo={{ possible: true, detail: "You can drop the collection with a DELETE request to the same URL." }}
-      command={curl("PUT", apiUrl(ROUTE, { collection: isNamed ? name : "NAME" }), rules)}
+      undo={{ possible: true, detail: "You can drop the collection with “seachange collection drop”." }}
+      command={cli("collection", "rules", isNamed ? name : "NAME", rules ?? "{}")}
       run={create}
       onDone={open}
     >

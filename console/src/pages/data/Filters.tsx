@@ -70,13 +70,15 @@ export function Filters({ source, scan }: { source: Source; scan: Scan }): React
       {input("prefix", "Prefix")}
       {input("start", "Start (inclusive)")}
       {input("end", "End (exclusive)")}
-      {input("filter", "Field filter", '{"year":{"$gte":1960}}')}
-      <Button type="submit" icon={Search}>
-        Search
-      </Button>
-      <Button variant="quiet" disabled={!isFiltered(scan) && !typed} onClick={() => apply(NO_BOUNDS)}>
-        Clear
-      </Button>
+      <div className="data-field-filter">
+        {input("filter", "Field filter", '{"year":{"$gte":1960}}')}
+        <Button type="submit" icon={Search}>
+          Search
+        </Button>
+        <Button variant="quiet" disabled={!isFiltered(scan) && !typed} onClick={() => apply(NO_BOUNDS)}>
+          Clear
+        </Button>
+      </div>
       {index && (
         <p className="field-note">
           This index orders by <code>{index.fields.join(", ")}</code>. <code>12</code> is a number, and{" "}

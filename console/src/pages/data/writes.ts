@@ -2,7 +2,7 @@
 
 import { api } from "../../api/client";
 import type { Schemas } from "../../api/types";
-import { cli, shellCommand } from "../../format/shell";
+import { cli } from "../../format/shell";
 import { compact, syntaxError } from "./jsonText";
 import { toHex } from "./keys";
 import { DOCUMENTS } from "./source";
@@ -41,11 +41,16 @@ export async function sendWrite(collection: string, write: Write, json?: string)
   });
 }
 
+/** Returns the CLI command for a write. The CLI generates no ids, so a missing one is shown as `ID`. */
 export function writeCommand(collection: string, write: Write, json?: string): string {
-  const [before, after] = envelope({ collection, ...write }, json !== undefined);
-  if (json === undefined || (json.length <= INLINE_MAX && syntaxError(json) === undefined)) {
-    return cli("send", DOCUMENTS, "write", before + compact(json ?? "") + after);
-  }
-  const parts = [shellCommand("printf", "%s", before), "cat document.json", shellCommand("printf", "%s", after)];
-  return `{ ${parts.join("; ")}; } | ${cli("send", DOCUMENTS, "write", "--bytes", "-")}`;
+  const isInline = json !== undefined && json.length <= INLINE_MAX && syntaxError(json) === undefined;
+  const operands = [collection, write.id ?? "ID", ...(isInline ? [compact(json)] : [])];
+  const flags = [
+    write.how === "create" && "--if-absent",
+    write.if_match?.flatMap((etag) => ["--if-match", etag]),
+    write.expires_at_ms != null && ["--expires-at-ms", write.expires_at_ms],
+    json !== undefined && !isInline && ["--file", "document.json"],
+  ].flat();
+  const words = operands.some((word) => word.startsWith("-")) ? [...flags, "--", ...operands] : [...operands, ...flags];
+  return cli("collection", write.how === "delete" ? "delete" : "put", words);
 }
