@@ -161,3 +161,42 @@ test("a stream can be trimmed, but not by a reader", async ({ page, startCluster
   await expect(mail).toContainText("Named consumer");
   await checkPage(page, "streams-groups");
 });
+
+test("a search covers all partitions within its limits", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  await cluster.cli("topic", "create", "orders", "--partitions", "4");
+  produce(cluster, "orders", ["oldest|needle", ...orders(100_100)]);
+  produce(cluster, "orders", [`NEEDLE|${HTML}`, "binary|\xffneedle"], "-p", "1");
+  produce(cluster, "orders", ["gone|"], "-p", "2", "-H", "trace=needle");
+  await open(page, cluster, "/streams/topic/orders/search");
+  const progress = page.getByRole("group", { name: "Progress" });
+  const search = async (text: string) => {
+    await page.getByLabel("Contains").fill(text);
+    await button(page, "Search").click();
+  };
+
+  // The request for the third partition gets no response.
+  await page.route("**/partitions/2/records*", () => undefined);
+  await search("Needle");
+  await expect(progress).toContainText("from 2 of 4 partitions");
+  await button(page, "Cancel").click();
+  await expect(progress).toContainText("Cancelled2 matches in 1,002 records");
+  await page.unroute("**/partitions/2/records*");
+
+  await search("Needle");
+  await expect(progress).toContainText(
+    /Limit reached3 matches in 100,000 records .* 4 of 4 partitions. Up to 104 more/,
+  );
+  await button(page, "Offset 0").last().click();
+  await expect(page.getByRole("group", { name: "Value" })).toContainText(HTML);
+  await checkPage(page, "streams-search");
+  await button(page, "Continue").click();
+  await expect(progress).toContainText("Complete4 matches in 100,104 records");
+
+  await page.getByLabel("Search in").selectOption("Key");
+  await search("user");
+  await button(page, "Next matches").click();
+  await expect(progress).toContainText("200 matches in 203 records");
+  await expect(button(page, "Offset 100,000")).toBeVisible();
+  await expect(button(page, "Offset 100,001")).toHaveCount(0);
+});

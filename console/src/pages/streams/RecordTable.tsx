@@ -10,35 +10,43 @@ import { BytesBlock, BytesPreview } from "./BytesView";
 const SHOWN_HEADERS_MAX = 100;
 const NULL = <em className="muted">null</em>;
 
-type Row = Schemas["PartitionRecord"];
+/** A record has a `partition` in a table that combines partitions. */
+type Row = Schemas["PartitionRecord"] & { partition?: number };
 
-interface RecordTableProps {
+interface RecordTableProps<T> {
   label: string;
-  records: Row[];
-  /** The offset of the expanded record. */
-  expanded: number | undefined;
-  onExpand: (offset: number | undefined) => void;
+  records: T[];
+  isExpanded: (record: T) => boolean;
+  onExpand: (record: T | undefined) => void;
   empty: ReactNode;
 }
 
-export function RecordTable({ label, records, expanded, onExpand, empty }: RecordTableProps): ReactNode {
-  const columns: Column<Row>[] = [
+export function RecordTable<T extends Row>({
+  label,
+  records,
+  isExpanded,
+  onExpand,
+  empty,
+}: RecordTableProps<T>): ReactNode {
+  const partition: Column<T> = { header: "Partition", kind: "number", cell: (record) => record.partition };
+  const columns: Column<T>[] = [
     {
       header: "Offset",
       kind: "nowrap",
-      cell: ({ offset }) => (
+      cell: (record) => (
         <Button
           variant="quiet"
           small
-          icon={offset === expanded ? ChevronDown : ChevronRight}
-          aria-label={`Offset ${formatCount(offset)}`}
-          aria-expanded={offset === expanded}
-          onClick={() => onExpand(offset === expanded ? undefined : offset)}
+          icon={isExpanded(record) ? ChevronDown : ChevronRight}
+          aria-label={`Offset ${formatCount(record.offset)}`}
+          aria-expanded={isExpanded(record)}
+          onClick={() => onExpand(isExpanded(record) ? undefined : record)}
         >
-          {formatCount(offset)}
+          {formatCount(record.offset)}
         </Button>
       ),
     },
+    ...(records[0]?.partition === undefined ? [] : [partition]),
     { header: "Time", kind: "nowrap", cell: ({ time_ms }) => <span className="muted">{timestamp(time_ms)}</span> },
     {
       header: "Key",
@@ -61,9 +69,9 @@ export function RecordTable({ label, records, expanded, onExpand, empty }: Recor
         label={label}
         columns={columns}
         rows={records}
-        rowKey={({ offset }) => offset}
+        rowKey={(record) => [record.partition, record.offset].join()}
         empty={empty}
-        detail={(record) => record.offset === expanded && <RecordDetail record={record} />}
+        detail={(record) => isExpanded(record) && <RecordDetail record={record} />}
       />
     </div>
   );

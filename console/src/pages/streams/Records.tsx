@@ -113,8 +113,8 @@ export function Records({ source }: { source: Source }): ReactNode {
                 <RecordTable
                   label={sentence(`${noun}s`)}
                   records={order === "oldest" ? shown.records : shown.records.toReversed()}
-                  expanded={view.record}
-                  onExpand={(record) => setView({ ...fixed, record }, !live)}
+                  isExpanded={({ offset }) => offset === view.record}
+                  onExpand={(record) => setView({ ...fixed, record: record?.offset }, !live)}
                   empty={
                     <Empty title={emptyTitle(view, end, noun)}>
                       <p>

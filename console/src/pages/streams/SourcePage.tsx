@@ -11,6 +11,7 @@ import { GroupTable, OffsetTable } from "./GroupTables";
 import { offsets, retainedCount, SourceBadge } from "./Lists";
 import { useGroups, useRates, useSources, type RateOf } from "./queries";
 import { Records } from "./Records";
+import { SearchTab } from "./search/SearchTab";
 import { lagOf, nounOf, partitionsIn, sourcePath, total, type Source, type SourceKind } from "./source";
 
 export function SourcePage({ kind }: { kind: SourceKind }): ReactNode {
@@ -52,6 +53,7 @@ function SourceViews({ source, rateOf }: { source: Source; rateOf: RateOf }): Re
   const lags = readers.map((group) => lagOf(group.partitions));
   const tabs: [string, string][] = [
     [sentence(nouns), path],
+    ["Search", `${path}/search`],
     [isTopic ? "Consumer groups" : "Consumers", `${path}/consumers`],
   ];
   const hasRange = source.partitions.length === 1 && total(source, ({ start, end }) => end - start) > 0;
@@ -77,6 +79,7 @@ function SourceViews({ source, rateOf }: { source: Source; rateOf: RateOf }): Re
       <Tabs tabs={isTopic ? [...tabs, ["Partitions and configuration", `${path}/partitions`]] : tabs} />
       <Routes>
         <Route index element={<Records source={source} />} />
+        <Route path="search" element={<SearchTab source={source} />} />
         <Route
           path="consumers"
           element={

@@ -5,7 +5,7 @@ import { api } from "../../api/client";
 import { useConsistency } from "../../api/cluster";
 import { hasCode } from "../../api/error";
 import { useApi } from "../../api/query";
-import type { Schemas } from "../../api/types";
+import type { Request, Schemas } from "../../api/types";
 import { toSources, type Source } from "./source";
 
 export const PAGE_RECORDS = 50;
@@ -44,6 +44,23 @@ export function isLive({ from, since, before }: Position): boolean {
   return (from ?? since ?? before) === undefined;
 }
 
+type PageQuery = Request<"get", "/v1/streams/{stream}/records">["query"];
+
+export function readPage(
+  source: Source,
+  partition: number,
+  query: PageQuery,
+  signal: AbortSignal,
+): Promise<Schemas["RecordPage"]> {
+  return source.kind === "topic"
+    ? api.get("/v1/topics/{topic}/partitions/{partition}/records", {
+        path: { topic: source.name, partition },
+        query,
+        signal,
+      })
+    : api.get("/v1/streams/{stream}/records", { path: { stream: source.name }, query, signal });
+}
+
 /** Reads one page. The live page is polled, and has the same bounded size however fast the partition grows. */
 export function useRecords(
   source: Source,
@@ -56,14 +73,7 @@ export function useRecords(
   const stream = source.partitions[partition]?.name;
   return useQuery({
     queryKey: ["records", stream, query],
-    queryFn: ({ signal }) =>
-      source.kind === "topic"
-        ? api.get("/v1/topics/{topic}/partitions/{partition}/records", {
-            path: { topic: source.name, partition },
-            query,
-            signal,
-          })
-        : api.get("/v1/streams/{stream}/records", { path: { stream: source.name }, query, signal }),
+    queryFn: ({ signal }) => readPage(source, partition, query, signal),
     placeholderData: (previous, previousQuery) => (previousQuery?.queryKey[1] === stream ? previous : undefined),
     // A cached live page would make the tail count the records of a pause as skipped.
     gcTime: 0,
