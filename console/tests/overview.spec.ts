@@ -27,6 +27,7 @@ test("overview survives failures of nodes and of the quorum", async ({ page, sta
     await page.reload();
     await expect(page.getByRole("alert").filter({ hasText: "The quorum is lost" })).toBeVisible();
     await expect(tolerance).toContainText("No quorum");
+    await expect(page.getByText("Member b did not respond, so its history")).toBeVisible();
     await checkPage(page, "overview-no-quorum");
   });
 

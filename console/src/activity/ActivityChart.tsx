@@ -1,10 +1,12 @@
 import { useMemo, type ReactNode } from "react";
 import { ErrorNotice } from "../components";
 import { formatCompact, formatDuration } from "../format";
-import { useHistory } from "./history";
+import { HISTORY_MS, useHistory } from "./history";
 import { useMarkers } from "./markers";
-import type { Sample } from "./sample";
+import { useRecorded } from "./recorded";
+import { unknownSample, type Sample } from "./sample";
 import { TimeChart } from "./TimeChart";
+import { onlyMember, samplesOf, withLive } from "./timeline";
 
 interface ChartSpec {
   label: string;
@@ -39,9 +41,27 @@ const CHARTS = {
   },
 } satisfies Record<string, ChartSpec>;
 
-/** A live chart of the whole cluster, with markers at switches, reverts and elections. */
-export function ActivityChart({ chart, height }: { chart: keyof typeof CHARTS; height?: number }): ReactNode {
-  const { samples, error } = useHistory();
+interface ActivityChartProps {
+  chart: keyof typeof CHARTS;
+  /** The member to show instead of the whole cluster. */
+  node?: number;
+  periodMs?: number;
+  height?: number;
+}
+
+/** A live chart, with markers at switches, reverts and elections. */
+export function ActivityChart({ chart, node, periodMs = HISTORY_MS, height }: ActivityChartProps): ReactNode {
+  const { samples: live, error } = useHistory();
+  const recorded = useRecorded().data;
+  const earlier = useMemo(
+    () => (recorded ? samplesOf(onlyMember(recorded, node), periodMs) : []),
+    [recorded, node, periodMs],
+  );
+  const samples = useMemo(() => {
+    const own =
+      node === undefined ? live : live.map(({ timeMs, members }) => members.get(node) ?? unknownSample(timeMs));
+    return withLive(earlier, own);
+  }, [earlier, live, node]);
   const markers = useMarkers();
   const spec: ChartSpec = CHARTS[chart];
   const data = useMemo(

@@ -2,13 +2,14 @@ import "uplot/dist/uPlot.min.css";
 import "./chart.css";
 import { useEffect, useRef, useState, type ReactNode } from "react";
 import uPlot from "uplot";
-import { formatClock } from "../format";
+import { formatBytes, formatClock } from "../format";
 import { useTheme } from "../shell/theme";
 import type { Marker } from "./history";
 
 /** The shortest period that a chart spans, so that its first points do not fill the whole width. */
 const SPAN_MIN_MS = 60_000;
 const MARKER_COLORS = { switch: "--good", revert: "--danger", election: "--warning" };
+const BYTE_STEPS = Array.from({ length: 53 }, (_, power) => 2 ** power);
 const FONT = "Inter, system-ui, sans-serif";
 
 export interface Series {
@@ -109,7 +110,8 @@ export function TimeChart(props: TimeChartProps): ReactNode {
         { ...axis(), size: 24, space: 80, values: (_plot, ticks) => ticks.map(formatClock) },
         {
           ...axis(),
-          size: 52,
+          size: 58,
+          ...(format === formatBytes && { incrs: BYTE_STEPS }),
           grid: { stroke: cssColor("--border"), width: 1 },
           values: (_plot, ticks) => ticks.map(format),
         },
@@ -119,8 +121,8 @@ export function TimeChart(props: TimeChartProps): ReactNode {
         ...lines.map((stroke, position) => ({
           stroke,
           width: 1.75,
-          // The first line shows through the gaps where the values are equal.
-          dash: position === 0 ? undefined : [5 * devicePixelRatio, 5 * devicePixelRatio],
+          // Earlier lines show through the gaps where the values are equal.
+          dash: position === 0 ? undefined : [5 * devicePixelRatio, (3 + 2 * position) * devicePixelRatio],
           fill: position === 0 ? `color-mix(in srgb, ${stroke} 12%, transparent)` : undefined,
           points: { show: false },
         })),
@@ -142,7 +144,10 @@ export function TimeChart(props: TimeChartProps): ReactNode {
 
   useEffect(() => {
     latestMarkers.current = markers;
-    plot?.setData([timesMs, ...series.map(({ values }) => values)]);
+    // After a change of members, the plot has the old number of lines until it is replaced.
+    if (plot?.series.length === series.length + 1) {
+      plot.setData([timesMs, ...series.map(({ values }) => values)]);
+    }
   }, [plot, timesMs, series, markers]);
 
   const position = hovered ?? timesMs.length - 1;
@@ -152,8 +157,8 @@ export function TimeChart(props: TimeChartProps): ReactNode {
   return (
     <div className="chart">
       <div className="chart-legend">
-        {series.map((line) => (
-          <span key={line.label}>
+        {series.map((line, number) => (
+          <span key={number}>
             <i style={{ background: `var(${line.color})` }} />
             {line.label} <strong>{format(line.values[position] ?? null)}</strong>
           </span>

@@ -1,4 +1,4 @@
-/** The recent activity of the cluster. Nodes store no history, so the console records it while it is open. */
+/** The live activity of the cluster, which the console samples every second while it is open. */
 
 import { useEffect, useRef, useSyncExternalStore } from "react";
 import { useStatus } from "../api/cluster";
@@ -6,7 +6,7 @@ import { useApi } from "../api/query";
 import { Store } from "../api/store";
 import type { Schemas } from "../api/types";
 import { setNodeTime } from "./clock";
-import { sampleBetween, unknownSample, type Sample } from "./sample";
+import { intervalsOf, sampleOf, type Sample } from "./sample";
 
 export const HISTORY_MS = 5 * 60_000;
 const POLL_MS = 1000;
@@ -21,7 +21,7 @@ export interface Marker {
 
 export interface History {
   /** Invariant: ordered by time. */
-  samples: Sample[];
+  samples: (Sample & { members: Map<number, Sample> })[];
   elections: Marker[];
   error: Error | null;
 }
@@ -62,7 +62,9 @@ export function useHistoryRecorder(): void {
     const elections = history.get().elections.filter(isRecent);
     if (previous) {
       const isGap = nowMs - previous.time_ms > INTERVAL_MAX_MS;
-      samples.push(isGap ? unknownSample(nowMs) : sampleBetween(previous, activity, leader));
+      const intervals = isGap ? [] : intervalsOf(previous, activity);
+      const members = new Map(intervals.map((interval) => [interval.node, sampleOf(nowMs, [interval])]));
+      samples.push({ ...sampleOf(nowMs, intervals, leader), members });
     }
     if (observed.term !== undefined && latestTerm > observed.term) {
       elections.push({ timeMs: nowMs, label: `Election, term ${latestTerm}`, kind: "election" });

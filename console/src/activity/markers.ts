@@ -4,6 +4,8 @@ import { useOwnChanges } from "../api/cluster";
 import type { Schemas } from "../api/types";
 import { formatCount } from "../format";
 import { useHistory, type Marker } from "./history";
+import { useRecorded } from "./recorded";
+import { electionsOf } from "./timeline";
 
 const SWITCH_LABELS = new Map([
   ["level", "Level raise"],
@@ -25,8 +27,11 @@ function markersOf(change: Schemas["AnyChange"]): Marker[] {
 export function useMarkers(): Marker[] {
   const changes = useOwnChanges().data?.changes;
   const { elections } = useHistory();
-  return useMemo(
-    () => [...(changes ?? []).flatMap(markersOf), ...elections].sort((a, b) => a.timeMs - b.timeMs),
-    [changes, elections],
-  );
+  const recorded = useRecorded().data;
+  const recordedElections = useMemo(() => (recorded ? electionsOf(recorded) : []), [recorded]);
+  return useMemo(() => {
+    // The live marker of an election has the more exact time.
+    const earlier = recordedElections.filter(({ label }) => !elections.some((live) => live.label === label));
+    return [...(changes ?? []).flatMap(markersOf), ...earlier, ...elections].sort((a, b) => a.timeMs - b.timeMs);
+  }, [changes, elections, recordedElections]);
 }

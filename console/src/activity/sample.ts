@@ -26,21 +26,23 @@ export function unknownSample(timeMs: number): Sample {
   return { timeMs, commands: null, commandFailures: null, requests: null, errors: null, p50Ms: null, p99Ms: null };
 }
 
+/** Returns whether a member did not restart between two readings. */
+export function isContinuous(before: Counters, after: Counters): boolean {
+  return after.uptime_ms > before.uptime_ms && after.requests >= before.requests && after.commands >= before.commands;
+}
+
 /** Pairs the readings of each member that responded both times and did not restart in between. */
-function intervalsOf(previous: Activity, current: Activity): Interval[] {
+export function intervalsOf(previous: Activity, current: Activity): Interval[] {
   return current.members.flatMap(({ node, counters: after }) => {
     const before = previous.members.find((member) => member.node === node)?.counters;
-    const isContinuous =
-      before &&
-      after &&
-      after.uptime_ms > before.uptime_ms &&
-      after.requests >= before.requests &&
-      after.commands >= before.commands;
-    return isContinuous ? [{ node, before, after }] : [];
+    return before && after && isContinuous(before, after) ? [{ node, before, after }] : [];
   });
 }
 
-function rate({ before, after }: Interval, counter: "commands" | "command_failures" | "requests" | "errors"): number {
+export function rate(
+  { before, after }: Interval,
+  counter: "commands" | "command_failures" | "requests" | "errors",
+): number {
   return (Math.max(0, after[counter] - before[counter]) * 1000) / (after.uptime_ms - before.uptime_ms);
 }
 
@@ -67,16 +69,16 @@ function percentileMs(intervals: Interval[], fraction: number): number | null {
   return 1000 * lower.seconds;
 }
 
-export function sampleBetween(previous: Activity, current: Activity, leader: number | null | undefined): Sample {
-  const intervals = intervalsOf(previous, current);
+/** Combines members. The command rates are those of the member `preferred`, if it has an interval. */
+export function sampleOf(timeMs: number, intervals: Interval[], preferred?: number | null): Sample {
   // Every member applies every command. A member that is catching up applies them faster than clients send them.
   const slowest = intervals.toSorted((a, b) => rate(a, "commands") - rate(b, "commands"))[0];
-  const reference = intervals.find(({ node }) => node === leader) ?? slowest;
+  const reference = intervals.find(({ node }) => node === preferred) ?? slowest;
   if (!reference) {
-    return unknownSample(current.time_ms);
+    return unknownSample(timeMs);
   }
   return {
-    timeMs: current.time_ms,
+    timeMs,
     commands: rate(reference, "commands"),
     commandFailures: rate(reference, "command_failures"),
     requests: sum(intervals, (interval) => rate(interval, "requests")),

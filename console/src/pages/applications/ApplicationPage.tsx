@@ -2,6 +2,7 @@ import type { ReactNode } from "react";
 import { Navigate, Route, Routes } from "react-router";
 import { Badge, Loaded, Page, Tabs } from "../../components";
 import { Permitted } from "../../components/Permitted";
+import { ActivityTab } from "./ActivityTab";
 import { CallsTab } from "./CallsTab";
 import { DeployButton } from "./DeployButton";
 import { currentVersion, describe, pathOf, type Application } from "./manifest";
@@ -38,6 +39,7 @@ function Views({ application }: { application: Application }): ReactNode {
       <Tabs
         tabs={[
           ["Versions", pathOf(name)],
+          ["Activity", pathOf(name, "/activity")],
           ["Manifest", pathOf(name, "/manifest")],
           ["Usage", pathOf(name, "/usage")],
           ["Pending timers", pathOf(name, "/timers")],
@@ -48,6 +50,7 @@ function Views({ application }: { application: Application }): ReactNode {
       />
       <Routes>
         <Route index element={<VersionsTab application={application} />} />
+        <Route path="activity" element={<ActivityTab app={name} />} />
         <Route path="manifest" element={<ManifestTab application={application} />} />
         <Route path="usage" element={<UsageTab application={application} />} />
         <Route path="timers" element={timers("pending")} />

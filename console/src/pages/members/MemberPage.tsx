@@ -1,6 +1,7 @@
 import { ServerOff } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link, useParams } from "react-router";
+import { Charts } from "../../activity/Charts";
 import type { Schemas } from "../../api/types";
 import { Badge, Card, Empty, Facts, Message, Notice, Page } from "../../components";
 import { formatCount, formatDuration } from "../../format";
@@ -110,6 +111,7 @@ export function MemberPage({ status }: { status: Schemas["StatusDetails"] }): Re
           <Operations key={member.node} member={member} roster={roster} />
         </Card>
       </div>
+      <Charts node={member.node} />
     </Page>
   );
 }

@@ -1,5 +1,5 @@
 import type { ReactNode } from "react";
-import { ActivityChart } from "../../activity/ActivityChart";
+import { Charts } from "../../activity/Charts";
 import { useHealth, useStatus } from "../../api/cluster";
 import { Card, Loaded, Page } from "../../components";
 import { cli } from "../../format/shell";
@@ -25,17 +25,7 @@ export function OverviewSection(): ReactNode {
           </>
         )}
       </Loaded>
-      <div className="columns">
-        <Card title="Throughput per second">
-          <ActivityChart chart="throughput" />
-        </Card>
-        <Card title="Request latency">
-          <ActivityChart chart="latency" />
-        </Card>
-        <Card title="Errors per second">
-          <ActivityChart chart="errors" />
-        </Card>
-      </div>
+      <Charts />
       <Card title="Members" flush>
         <Loaded query={health}>{({ overview }) => <MemberTable members={overview.members} />}</Loaded>
       </Card>
