@@ -14,7 +14,7 @@ async fn history_covers_reachable_members() {
     node.wait_until(HISTORY, |all| (0..2).all(|at| is_measured(&all["members"][at])))
         .await;
     node.cluster.kill(1).unwrap();
-    let all = node.get(&format!("{HISTORY}?seconds={}", u64::MAX)).await;
+    let all = node.get(&format!("{HISTORY}?seconds={}", u32::MAX)).await;
     assert!(is_measured(&all["members"][0]));
     assert_eq!(all["members"][1]["missing"], "unreachable");
 }
