@@ -85,8 +85,13 @@ function* readPages<T>(
     if (!returned && written === id) return;
     writes.listeners.delete(truncatePage);
     if (offset === rows.length) return;
-    // A page has only the position of its last row.
-    next = native.scan(source, start, end, s.bytes().handle, offset / 2, reverse)?.[1] ?? next;
+    if (returned) {
+      // A page has only the position of its last row. The table has not been written since the page was read.
+      next = native.scan(source, start, end, s.bytes().handle, offset / 2, reverse)?.[1] ?? next;
+    } else {
+      const key = rows[offset - 2] as Key;
+      next = reverse ? key : typeof key === "string" ? `${key}\0` : Uint8Array.of(...key, 0);
+    }
     rows.length = offset;
   };
   try {

@@ -47,6 +47,8 @@ const EVEN = ALL.filter((price) => price % 2 === 0);
 const CHEAP = 'index("price", { end: 200 })';
 const RAISE = "prices.put(keyBytes ?? key, { price: price + 10 })";
 const DELETE_NEXT = 'prices.delete("k" + (price + 1))';
+const OTHER_WRITE = 'if (price === 103 || price === 136) prices.delete("a")';
+const DRAIN = `prices.delete(keyBytes ?? key); ${OTHER_WRITE}`;
 const TAGGED = 'prices.put("t", { price: 1, tags: ["a", "b"] })';
 
 /** Loops that write to the table that they read. */
@@ -71,6 +73,20 @@ export const LOOPS: Record<string, [code: string, visited: number[]]> = {
   ],
   "deleted index entries": [loop(CHEAP, DELETE_NEXT), EVEN],
   "deleted rows": [loop("scan()", `${RAISE}; ${DELETE_NEXT}`), EVEN],
+  "another write after deletions": [loop("scan()", DRAIN), ALL],
+  "another write after deletions in reverse": [loop("scan({ reverse: true })", DRAIN), ALL.toReversed()],
+  "another write at a binary key": [
+    loop(
+      "scan({ start: 'l' })",
+      DRAIN,
+      "for (const price of [102, 103, 104]) prices.put(Uint8Array.of(255, price), { price })",
+    ),
+    [102, 103, 104],
+  ],
+  "another write after rows have grown": [
+    loop("scan()", `table("prices", s.json()).put(key, { price, note: "x".repeat(12000) }); ${OTHER_WRITE}`),
+    ALL,
+  ],
   "updated rows": [loop("scan({ limit: 3 })", 'prices.put("k102", { price: 7 })'), [100, 101, 7]],
   "rows that leave the range": [loop(CHEAP, 'prices.put("k" + (price + 1), { price: 500 })'), EVEN],
   "inserted rows": [
