@@ -48,6 +48,16 @@ test("packages can read the clock while loading", () => {
   }
 });
 
+test("Intl polyfills take precedence", () => {
+  const code = [
+    "globalThis.Intl = { NumberFormat: () => 1 };",
+    "if (!Intl.PluralRules) Intl.PluralRules = () => 2;",
+    "const found = [Intl.NumberFormat(), Intl.PluralRules(), globalThis.Intl.PluralRules(), Intl.DateTimeFormat().format(0)];",
+  ];
+  const files = build(code.join(" "), 'config: [config("found", s.string(), found.join())]');
+  assert.match(files.get("manifest.toml") ?? "", /found = "1,2,2,1\/1\/1970"/);
+});
+
 test("errors name their source", () => {
   fails('import { readFileSync } from "node:fs"; readFileSync("a");', "", /cannot import "node:fs"[^]*app\.ts:2/);
   fails('import "net";', "", /cannot import "net"/);

@@ -10,9 +10,19 @@ export function provideFormat(name: string, format: new (locales?: Locales, opti
   });
 }
 
+/** Returns the `Intl` that the application has installed, if any. */
+function polyfill(): typeof members | undefined {
+  return Reflect.get(globalThis, "Intl");
+}
+
 Object.defineProperty(globalThis, "seachangeIntl", {
   value: new Proxy(members, {
-    get: (_, name: string) =>
-      members[name] ?? unsupported(`Intl.${name}`, "Only DateTimeFormat and NumberFormat are available."),
+    get(_, name: string) {
+      const installed = polyfill();
+      // A polyfill tests whether a member is missing before it adds its own.
+      if (installed) return installed[name] ?? members[name];
+      return members[name] ?? unsupported(`Intl.${name}`, "Only DateTimeFormat and NumberFormat are available.");
+    },
+    set: (_, name, value) => Reflect.set(polyfill() ?? members, name, value),
   }),
 });
