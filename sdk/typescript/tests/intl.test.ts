@@ -92,6 +92,17 @@ test("methods of Date add default fields", sameCldr, () => {
   assert.equal(evaluate('new Date(0).toLocaleTimeString("en-US", { hour12: false })'), "00:00:00");
 });
 
+test("options can be getters of a class", () => {
+  agrees(`["Asia/Tokyo", "America/Lima"].map((zone) => new Date(0).toLocaleDateString("en",
+    new (class { get timeZone() { return zone } get month() { return "long" } })))`);
+  agrees('(1.234).toLocaleString("en", new (class { get maximumFractionDigits() { return 1 } }))');
+});
+
+test("locale named default is English", () => {
+  assert.equal(evaluate('new Date(0).toLocaleString("default", { month: "long" })'), "January");
+  assert.throws(() => evaluate('dateFormat(["default", "de"])'), { name: "Trap" });
+});
+
 test("date libraries match Node.js", () => LIBRARY_USES.forEach(agrees));
 
 test("decimal numbers match Node.js", () => {
@@ -121,6 +132,7 @@ test("unsupported locales and options throw", () => {
     ['[1n].toLocaleString("de")', /locale de/],
     ['compare("a2", "a10", undefined, { numeric: true })', /numeric/],
     ['compare("ä", "z", "en")', /ASCII/],
+    ['compare("\\u212a", "k", "en")', /ASCII/],
     ['"i".toLocaleUpperCase("tr")', /locale tr/],
     ["collator()", /Intl.Collator/],
     ['DateTime.now().setLocale("de").toFormat("LLLL")', /locale de/],
@@ -136,6 +148,10 @@ test("URLSearchParams matches Node.js", () => {
     agrees(`((all) => [[...all], all.get("b"), all.get("x"), all.getAll("b"), all.has("b", "1"), all.size,
       (all.append("A", 1), all.set("b", 2), all.set("d", ""), all.delete("c"), all.sort(), String(all)),
       [...all.keys(), ...all.values()]])(parameters(${source}))`);
+});
+
+test("URLSearchParams rejects a string as a pair", () => {
+  assert.throws(() => evaluate('parameters(["id", "42"])'), { message: /TypeError/ });
 });
 
 test("modules contain only the parts that they name", () => {

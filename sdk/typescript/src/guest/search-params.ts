@@ -26,7 +26,8 @@ class URLSearchParams {
 
   constructor(source: string | Iterable<Iterable<unknown>> | object = "") {
     if (typeof source === "object" && source !== null) {
-      for (const [...pair] of Symbol.iterator in source ? source : Object.entries(source)) {
+      for (const item of Symbol.iterator in source ? source : Object.entries(source)) {
+        const pair = typeof item === "string" ? [] : [...item];
         if (pair.length !== 2) throw new TypeError("Each parameter must be a pair of a name and a value.");
         this.append(pair[0], pair[1]);
       }

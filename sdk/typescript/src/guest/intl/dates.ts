@@ -1,7 +1,7 @@
 // Intl.DateTimeFormat and the toLocale methods of Date, for en-US.
 import { choosePattern, FIELDS, type Defaults, type Options } from "./date-pattern.js";
 import { provideFormat } from "./namespace.js";
-import { readOptions, resolveLocale, unsupported, type Locales } from "./options.js";
+import { isPlain, readOptions, resolveLocale, unsupported, type Locales } from "./options.js";
 import { findZone, zoneName, type Zone, type ZoneState } from "./zone.js";
 
 const NUMERIC = ["numeric", "2-digit"];
@@ -144,6 +144,7 @@ function dateMethod(defaults: Defaults) {
   return function (this: Date, locales?: Locales, options: Options = {}): string {
     const timeMs = Date.prototype.getTime.call(this);
     if (Number.isNaN(timeMs)) return "Invalid Date";
+    if (!isPlain(options)) return new DateTimeFormat(locales, options, defaults).format(timeMs);
     let key = resolveLocale(locales);
     for (const name in options) key += `|${name}=${String(options[name as keyof Options])}`;
     let format = formats.get(key);

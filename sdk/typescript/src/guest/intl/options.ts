@@ -16,6 +16,8 @@ export function preferredLocale(locales: Locales): string {
 export function resolveLocale(locales: Locales): string {
   const locale = preferredLocale(locales);
   if (locale === "en-US") return locale;
+  // No language has the tag "default", so it is a common way to request the default locale.
+  if (locales === "default") return "en-US";
   if (!ENGLISH.test(locale)) unsupported(`The locale ${locale}`, "Use en-US, or leave localization to the client.");
   return locale.toLowerCase().replace("-us", "-US");
 }
@@ -27,14 +29,19 @@ export function supportedLocalesOf(locales: Locales = []): string[] {
     .map(resolveLocale);
 }
 
+/** Returns false for an instance of a class, whose getters a `for` loop would not find. */
+export function isPlain(options: object): boolean {
+  return Object.getPrototypeOf(options) === Object.prototype;
+}
+
 /**
  * Returns the defined options, or throws if one has a value that is not listed. `supported` must name every standard
  * option. Other properties have no meaning in the standard, and libraries pass their own.
  */
 export function readOptions<T extends object>(options: T, supported: Record<string, readonly unknown[]>): T {
   const read: Record<string, unknown> = {};
-  for (const name in options) {
-    const value = options[name];
+  for (const name in isPlain(options) ? options : supported) {
+    const value = options[name as keyof T];
     const values = supported[name];
     if (value === undefined || !Array.isArray(values)) continue;
     if (!values.includes(value)) {

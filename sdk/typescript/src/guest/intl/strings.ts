@@ -21,7 +21,8 @@ const compareCodePoints = String.prototype.localeCompare;
 function rank(character: string | undefined): number {
   if (character === undefined) return -1;
   const position = ORDER.indexOf(character.toLowerCase());
-  if (position < 0)
+  // The lower case of the Kelvin sign is in ASCII.
+  if (position < 0 || character > "~")
     unsupported("Collation beyond printable ASCII", "Omit the locale and options to compare code points.");
   return position;
 }
