@@ -204,7 +204,11 @@ fn events_lost(error: &ReadError, next: Offset) -> ApiError {
 
 /// Converts the failure of a command in the entry at `index`.
 pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
-    let error = ApiError::new(from_failure_code(failure.code()), failure.message()).at(index);
+    explain(failure).at(index)
+}
+
+fn explain(failure: &Failure) -> ApiError {
+    let error = ApiError::new(from_failure_code(failure.code()), failure.message());
     let Failure::Structured(cause) = failure else {
         return error;
     };

@@ -70,7 +70,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::BackupSnapshotOverdue | C::BackupLoss | C::TieringDamaged => Warning,
         C::BackupRetrying | C::BackupDamaged => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
-        C::RevertUnavailable | C::FinalizeIncomplete | C::RowsUnreadable => Warning,
+        C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -89,6 +89,7 @@ const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach
      switch --from OTHER` at the cluster that should serve";
 const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
+const TOKEN_REMEDY: &str = "find it with `seachange token list`, then create a new one for its principal, or revoke it";
 const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
      (level 4), or finalize a version that can convert them";
 
@@ -136,6 +137,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => UNREADABLE_REMEDY,
+        C::IdempotencyKeysRejected => "check the settings idempotency-keys-paused and idempotency-key-bytes",
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
         C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
         C::TimersUncounted => "try again",
@@ -154,9 +156,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CaExpiring => {
             "rotate the CA, or run `seachange tls distrust` if it is unused; see docs/guides/certificates.md"
         }
-        C::TokenExpiring => {
-            "find it with `seachange token list`, then create a new one for its principal, or revoke it"
-        }
+        C::TokenExpiring => TOKEN_REMEDY,
         C::JwtKeysMissing => "the node's log has the reason; if it is the leader, transfer the leadership",
         C::TlsQuietPeriod => "the minute starts again whenever such a client connects",
         C::LevelPending => "to keep a rollback possible, run `seachange level hold`",

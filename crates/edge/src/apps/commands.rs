@@ -47,9 +47,9 @@ impl Parameters for CommandParameters {
     params(
         ("command" = String, Path, description = "The command's name.", example = "open"),
         CommandParameters,
-        request_key::KeyHeader,
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the command belongs to."),
         ("Seachange-Sequence" = Option<u64>, Header, description = "The command's sequence number in the session, starting at 1."),
+        request_key::KeyHeader,
     ),
     request_body(content = serde_json::Value, description = "The command's payload, at most 1 MiB.",
         content_type = "application/json", example = json!({"id": "ada", "owner": "Ada Lovelace", "balance": 1050})),

@@ -14,6 +14,12 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
     if own.role == Role::Leader {
         notices.extend(waiting_changes(api, &catalog));
         notices.extend(unreadable_rows(&catalog));
+        if api.cluster.rejects_keys() && catalog.serves() {
+            notices.push(NodeProblem::new(
+                HealthCode::IdempotencyKeysRejected,
+                "requests with a new Idempotency-Key are rejected",
+            ));
+        }
         notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));
     }
     notices.extend(quiet_period(api, &catalog, &own.name));

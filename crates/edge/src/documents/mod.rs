@@ -205,10 +205,10 @@ pub(super) async fn create(
 #[utoipa::path(
     put, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "put_document",
     params(
-        KeyHeader,
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
         ("If-None-Match" = Option<String>, Header, description = "`*`: write only if the document does not exist."),
+        KeyHeader,
     ),
     request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
         example = json!({"title": "Dune", "author": "Frank Herbert"})),
@@ -246,9 +246,9 @@ pub(super) async fn put_one(
 #[utoipa::path(
     patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
     params(
-        KeyHeader,
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
+        KeyHeader,
     ),
     request_body(description = "The patch.", content(
         (serde_json::Value = "application/merge-patch+json", example = json!({"year": 1965})),
@@ -274,7 +274,7 @@ pub(super) async fn patch_one(
 /// Delete a document
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "delete_document",
-    params(KeyHeader, ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags.")),
+    params(("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."), KeyHeader),
     responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(

@@ -103,7 +103,10 @@ impl Machine {
         let record = self
             .find_key(*id, state)
             .map_err(|error| ReadError::Unavailable(error.to_string()))?;
-        Ok(ReadValue::Document(record.map(|_| bytes::Bytes::new())))
+        match self.key_obstacle().filter(|_| record.is_none()) {
+            Some(obstacle) => Err(ReadError::Failed(obstacle.into())),
+            None => Ok(ReadValue::Document(record.map(|_| bytes::Bytes::new()))),
+        }
     }
 
     /// Responds to a scan of failed timers or of expiry times. Returns `None` for any other read.

@@ -310,6 +310,10 @@ pub trait Overview: Send + Sync {
     fn command_counts(&self) -> CommandCounts {
         CommandCounts::default()
     }
+    /// Returns whether new idempotency keys are rejected, although clients use them.
+    fn rejects_keys(&self) -> bool {
+        false
+    }
     /// Returns the runs of an application's commands that this node has applied in the last hour.
     fn recent_commands(&self, _application: &str) -> crate::RecentCommands {
         crate::RecentCommands::default()

@@ -66,15 +66,32 @@ impl Machine {
                 failed(Cause::KeyReused)
             }));
         }
-        if self.catalog.setting(Setting::IdempotencyKeysPausedUntil) > Some(self.time().0) {
-            return Ok(Some(failed(Cause::KeysPaused)));
-        }
         self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
+        let obstacle = self.key_obstacle();
+        if obstacle.is_some() && !std::mem::replace(&mut self.request_keys.has_rejected, true) {
+            self.save_key_summary(txn)?;
+        }
+        Ok(obstacle.map(failed))
+    }
+
+    fn are_keys_paused(&self) -> bool {
+        self.catalog.setting(Setting::IdempotencyKeysPaused) == Some(1)
+    }
+
+    /// Returns the reason why a new key would be rejected.
+    pub(crate) fn key_obstacle(&self) -> Option<Cause> {
         let bytes_max = self
             .catalog
             .setting(Setting::IdempotencyKeyBytes)
             .unwrap_or(DEFAULT_BYTES_MAX);
-        Ok((self.request_keys.bytes >= bytes_max).then(|| failed(Cause::KeysFull { bytes_max })))
+        let full = (self.request_keys.bytes >= bytes_max).then_some(Cause::KeysFull { bytes_max });
+        self.are_keys_paused().then_some(Cause::KeysPaused).or(full)
+    }
+
+    /// Returns whether new keys are rejected, in a cluster whose clients use them.
+    #[must_use]
+    pub fn rejects_keys(&self) -> bool {
+        (self.request_keys.count > 0 || self.request_keys.has_rejected) && self.key_obstacle().is_some()
     }
 
     /// Returns the newest active record of a key.
@@ -98,8 +115,15 @@ impl Machine {
         reply: &Reply,
         txn: &mut dyn StateTxn,
     ) -> Result<(), StateError> {
-        // The client must be able to use the key once this cluster serves the application.
-        if matches!(&reply.outcome, Outcome::Failed(failure) if failure.code() == FailureCode::ServedElsewhere) {
+        use FailureCode::{ServedElsewhere, UnknownApplication, UnknownCommand, UnknownCommandVersion};
+        // No command has run, and the client must be able to retry once this cluster serves the command.
+        let unserved = [
+            ServedElsewhere,
+            UnknownApplication,
+            UnknownCommand,
+            UnknownCommandVersion,
+        ];
+        if matches!(&reply.outcome, Outcome::Failed(failure) if unserved.contains(&failure.code())) {
             return Ok(());
         }
 
@@ -121,14 +145,13 @@ impl Machine {
         TimeMs(self.time().0.saturating_add(seconds.saturating_mul(1000)))
     }
 
-    /// Rejects unknown keys for one lifetime, because this cluster has the writes of a lost cluster without their keys.
+    /// Rejects unknown keys, because this cluster has the writes of a lost cluster without their keys.
     pub(crate) fn pause_new_keys(&mut self) {
         if self.catalog.has(Feature::RequestKeys) {
-            let until = self.expiry_of_new_key().0;
             self.catalog_mut()
                 .cluster
                 .settings
-                .insert(Setting::IdempotencyKeysPausedUntil, until);
+                .insert(Setting::IdempotencyKeysPaused, 1);
         }
     }
 
@@ -166,7 +189,8 @@ fn without_upload_nonce(request: &RequestView<'_>) -> Option<String> {
     if (request.application, request.command) != (DOCUMENTS, "write") {
         return None;
     }
-    let name: &str = serde_json::from_slice(json::find(request.payload, "/writes/0/value/upload")?).ok()?;
+    let name: &str =
+        serde_json::from_slice(json::value(json::find(request.payload, "/writes/0/value/upload")?)).ok()?;
     let content = name.get(..name.rfind('.').map_or(0, |dot| dot + 1) + 2 * UPLOAD_CONTENT_BYTES)?;
     Some(std::str::from_utf8(request.payload).ok()?.replace(name, content))
 }

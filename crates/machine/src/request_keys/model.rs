@@ -55,6 +55,8 @@ pub struct Summary {
     /// No key expires before this time.
     pub next_expiry: Option<TimeMs>,
     pub(super) next_number: u64,
+    /// Whether the last new key was rejected.
+    pub(super) has_rejected: bool,
     /// The successful takeovers that may have copied records.
     pub(super) takeovers: BTreeSet<ChangeId>,
 }
@@ -63,6 +65,7 @@ record!(Summary {
     bytes,
     next_expiry,
     next_number,
+    has_rejected,
     takeovers
 });
 
@@ -86,12 +89,15 @@ pub(crate) struct Cursor {
     pub remaining: Option<u64>,
     /// The source's log time at the last page.
     pub time: TimeMs,
+    /// Whether the source rejects unknown keys.
+    pub is_paused: bool,
 }
 record!(Cursor {
     takeovers,
     next_number,
     remaining,
-    time
+    time,
+    is_paused
 });
 
 pub(super) fn record_key(number: u64) -> Vec<u8> {

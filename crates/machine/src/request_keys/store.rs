@@ -29,6 +29,7 @@ impl Machine {
         numbers.push(number);
         summary.next_number += 1;
         summary.count += 1;
+        summary.has_rejected = false;
         summary.bytes += record.bytes();
         summary.next_expiry = Some(
             summary

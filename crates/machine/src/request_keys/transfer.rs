@@ -36,6 +36,7 @@ impl Machine {
         )?;
         *cursor = Cursor {
             time: self.time(),
+            is_paused: self.are_keys_paused(),
             takeovers,
             next_number,
             remaining: Some(summary.next_number.saturating_sub(next_number)),
@@ -79,6 +80,9 @@ impl Machine {
     }
 
     pub(crate) fn activate_keys(&mut self, change: ChangeId, txn: &mut dyn StateTxn) -> Result<(), StateError> {
+        if self.catalog.precopied(change).is_some_and(|it| it.keys.is_paused) {
+            self.pause_new_keys();
+        }
         if self.request_keys.count == 0 {
             return Ok(());
         }

@@ -76,9 +76,8 @@ settings! {
     /// The size of the stored idempotency keys and their replies at which new keys are rejected. The default is 1 GiB.
     /// Requires level 4.
     IdempotencyKeyBytes = 15, "idempotency-key-bytes", 0..=1 << 50;
-    /// The time until which new idempotency keys are rejected, in milliseconds since the Unix epoch. `migrate reopen` sets
-    /// it. Requires level 4.
-    IdempotencyKeysPausedUntil = 16, "idempotency-keys-paused-until-ms", 0..=1 << 53;
+    /// If 1, new idempotency keys are rejected. `migrate reopen` sets it, and a cutover copies it. Requires level 4.
+    IdempotencyKeysPaused = 16, "idempotency-keys-paused", 0..=1;
 }
 
 impl Setting {
@@ -88,7 +87,7 @@ impl Setting {
             Setting::StreamSegmentBytes | Setting::StreamLocalRetainBytes | Setting::StreamLocalRetainHours => {
                 Some(Feature::TieredStorage)
             }
-            Setting::IdempotencyKeySeconds | Setting::IdempotencyKeyBytes | Setting::IdempotencyKeysPausedUntil => {
+            Setting::IdempotencyKeySeconds | Setting::IdempotencyKeyBytes | Setting::IdempotencyKeysPaused => {
                 Some(Feature::RequestKeys)
             }
             _ => None,

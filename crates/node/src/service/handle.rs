@@ -705,6 +705,10 @@ impl Overview for Handle {
         Box::pin(pause::resume(&self.maintenance, &self.applied_state))
     }
 
+    fn rejects_keys(&self) -> bool {
+        self.applied_state.summary().rejects_keys
+    }
+
     fn recent_commands(&self, application: &str) -> machine::RecentCommands {
         self.metrics
             .commands

@@ -46,6 +46,7 @@ pub struct AppliedSummary {
     pub timer_next: Option<TimeMs>,
     /// The earliest expiry time of a request key.
     pub key_expiry: Option<TimeMs>,
+    pub rejects_keys: bool,
     /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
     /// Index of the quarantined entry, if that is why the node is parked.
@@ -67,6 +68,7 @@ impl AppliedSummary {
             comparison: machine.comparison().clone(),
             marked: None,
             timer_next: machine.timer_next(),
+            rejects_keys: machine.rejects_keys(),
             key_expiry: machine.request_keys().next_expiry,
             parked: None,
             failed_at: None,

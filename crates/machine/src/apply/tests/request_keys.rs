@@ -111,3 +111,14 @@ fn skipped_command_is_not_retried() {
         .unwrap();
     assert_eq!(failure(&mut run, keyed("k", "a one")), Some(FailureCode::EntrySkipped));
 }
+
+#[test]
+fn key_waits_for_the_installation() {
+    let mut run = Run::at(LEVEL_MAX);
+    assert_eq!(
+        failure(&mut run, keyed("k", "a one")),
+        Some(FailureCode::UnknownApplication)
+    );
+    run.switched(1, 1, &[]);
+    assert_eq!(failure(&mut run, keyed("k", "a one")), None);
+}

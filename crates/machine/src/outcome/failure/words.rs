@@ -31,7 +31,7 @@ impl Cause {
 const KEY_REUSED: &str =
     "the Idempotency-Key was used for a different request, so this one had no effect: use a new key";
 const KEYS_PAUSED: &str = "this attempt had no effect, but a lost cluster may have applied an earlier one with this Idempotency-Key: \
-    an operator can accept that risk with `seachange settings unset idempotency-keys-paused-until-ms`";
+    an operator can accept that risk with `seachange settings unset idempotency-keys-paused`";
 const KEYS_FULL: &str = "the cluster cannot store another Idempotency-Key, so the request had no effect: retry after older \
     keys have expired, or raise the setting idempotency-key-bytes";
 

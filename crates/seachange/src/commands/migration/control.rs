@@ -17,8 +17,8 @@ use crate::cli::output::{self, Progress};
 
 /// The maximum wait for the result of retrying a blocked migration.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
-/// The maximum wait for the source cluster to acknowledge that a migration has stopped. That cluster may be gone.
-const NOTIFY_TIME_MAX: Duration = Duration::from_secs(3);
+/// The maximum wait for an optional request to the source cluster. That cluster may be gone.
+pub(super) const NOTIFY_TIME_MAX: Duration = Duration::from_secs(3);
 
 pub(super) async fn pause(arguments: OneArguments, environment: &Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(environment)?.here();
@@ -96,6 +96,9 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     if details.stage != Stage::Aborted {
         admin.abort(id, None).await?;
         warn_if_unchecked(&admin, &details).await?;
+        if details.follow && details.trouble.is_some() && details.kafka.is_none() {
+            output::progress(super::request_keys::WITHOUT_CUTOVER);
+        }
     }
     notify_source(&admin, &details, remote, environment).await?;
     show::print(&show::fetch(&admin, id).await?, cluster)

@@ -11,6 +11,7 @@ mod kafka;
 mod mapping;
 mod remainders;
 mod remote;
+mod request_keys;
 mod revert;
 mod show;
 pub(super) mod source;

@@ -371,15 +371,15 @@ impl ReopenArguments {
             }
             admin.reopen(&ReopenRequest::default()).await?
         };
-        let pause = machine::Setting::IdempotencyKeysPausedUntil.name();
+        let pause = machine::Setting::IdempotencyKeysPaused.name();
         if admin
             .settings()
             .await
             .is_ok_and(|all| all.settings.iter().any(|it| it.name == pause && it.value.is_some()))
         {
             output::progress(format!(
-                "note: new idempotency keys are rejected for one key lifetime, because the lost cluster may have applied them. \
-                 To accept them now, run `seachange settings unset {pause}`"
+                "note: new idempotency keys are rejected, because the lost cluster may have applied them. \
+                 When no client retries an earlier request any more, run `seachange settings unset {pause}`"
             ));
         }
         let text = format!(

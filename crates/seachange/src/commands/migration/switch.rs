@@ -113,7 +113,13 @@ impl SwitchArguments {
         let is_dry_run = self.takeover.dry_run;
         let request = self.takeover.into_request(self.from);
         // A switch must not depend on the permissions or the release that this warning needs.
-        let warnings = super::remainders::unretained(&admin).await.unwrap_or_default();
+        let mut warnings = super::remainders::unretained(&admin).await.unwrap_or_default();
+        let keys = super::request_keys::uncopied(&admin, remote.cluster_at(&admin, &request.from));
+        warnings.extend(
+            environment::timeout(&environment, super::control::NOTIFY_TIME_MAX, keys)
+                .await
+                .unwrap_or_default(),
+        );
         if is_dry_run {
             return dry_run::run(
                 &admin,

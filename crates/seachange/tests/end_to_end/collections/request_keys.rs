@@ -32,4 +32,12 @@ async fn keyed_writes_are_applied_once() {
         )
         .await;
     assert_eq!((retry.status, node.json("GET", "/orders", "").await.0), (201, 404));
+
+    let admin = client::Admin::new(environment, client::Options::new(cluster.addresses())).unwrap();
+    admin.change_setting("idempotency-key-bytes", Some(1)).await.unwrap();
+    let full = node
+        .request("POST", "/orders/documents", &[("idempotency-key", "new")], "{}")
+        .await;
+    assert_eq!(full.json::<Value>().unwrap()["reason"], "idempotency_keys_full");
+    assert_eq!((full.status, node.json("GET", "/orders", "").await.0), (503, 404));
 }

@@ -196,6 +196,8 @@ pub enum HealthCode {
     BackupLoss = 61,
     /// Offloaded objects cannot be read or repaired.
     TieringDamaged = 62,
+    /// New idempotency keys are rejected, because they are paused or at their size limit.
+    IdempotencyKeysRejected = 63,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

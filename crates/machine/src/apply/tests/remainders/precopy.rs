@@ -374,7 +374,9 @@ fn copied_keys_need_a_takeover() {
         panic!("no reply")
     };
     assert!(matches!(&replies[0].outcome, Outcome::Failed(it) if it.code() == FailureCode::ServedElsewhere));
+    it.source.run.machine.pause_new_keys();
     it.open();
     assert!(it.target.run.entry(requests(0..3000)) == early);
+    assert!(it.target.run.machine.rejects_keys());
     assert!(it.target.run.entry(requests(3000..6000)) == late);
 }

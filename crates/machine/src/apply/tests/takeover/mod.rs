@@ -694,6 +694,10 @@ fn reopening_pauses_unknown_keys() {
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
     blue.hand_over(change, HandoverStep::Reopen).unwrap();
     assert!(is_applied(&mut blue, "known") && !is_applied(&mut blue, "unknown"));
-    blue.time += 24 * 3_600_000;
+    assert!(blue.machine.rejects_keys());
+    blue.control(Body::ChangeSetting(ChangeSetting {
+        setting: Setting::IdempotencyKeysPaused,
+        value: None,
+    }));
     assert!(is_applied(&mut blue, "unknown"));
 }

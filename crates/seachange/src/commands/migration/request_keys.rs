@@ -1,0 +1,37 @@
+//! Reports the idempotency keys that stay in the source.
+
+use client::Admin;
+use client::wire::{TakeoverFinding, TakeoverFindingStatus};
+use machine::log::codec::Codec;
+use machine::request_keys::model::COUNT_REQUEST;
+use machine::{ClientStatePage, Feature};
+
+use super::dry_run::finding;
+
+pub(super) const WITHOUT_CUTOVER: &str = "warning: only a cutover copies idempotency keys. If the source's clients continue \
+    here, their retries can be applied twice. To reject unknown keys, run `seachange settings set idempotency-keys-paused 1`.";
+
+/// Returns a warning if the destination cannot receive the source's keys. A released destination does not know of them.
+pub(super) async fn uncopied(
+    destination: &Admin,
+    source: impl Future<Output = anyhow::Result<Admin>>,
+) -> Option<TakeoverFinding> {
+    let required = Feature::RequestKeys.level().0;
+    destination.level().await.ok().filter(|it| it.level < required)?;
+    let source = source.await.ok()?;
+    source.level().await.ok().filter(|it| it.level >= required)?;
+    // If the caller may not count the keys, there may be some.
+    let page = source.client_state_page(&[COUNT_REQUEST]).await.ok();
+    let count =
+        page.and_then(|page| u64::from_bytes(&ClientStatePage::from_bytes(&page).ok()?.rows.first()?.value).ok());
+    let message =
+        "the destination is below level 4, so idempotency keys stay behind, and requests with one will be rejected";
+    (count != Some(0)).then(|| {
+        finding(
+            "idempotency_keys",
+            TakeoverFindingStatus::Warning,
+            "idempotency-keys",
+            message,
+        )
+    })
+}
