@@ -42,3 +42,23 @@ fn truncated_page_reports_more_rows() {
     // report more rows.
     assert_eq!(fill(5, crate::limits::DOCUMENT_BYTES_MAX), [(4, true); 2]);
 }
+
+#[test]
+fn pages_are_prefixes_despite_own_writes() {
+    let mut run = Run::with_notes(&[("a", "1"), ("c", "1"), ("e", "1"), ("g", "1"), ("i", "1")]);
+    run.notes.act = Some(|context| {
+        for key in [b"b", b"d", b"e", b"f", b"h"] {
+            context.put("notes", key, b"2")?;
+        }
+        context.delete("notes", b"a")?;
+        context.delete("notes", b"g")?;
+        for reverse in [false, true] {
+            let all = context.scan("notes", b"", None, 100, reverse)?;
+            for limit in 1..=7 {
+                assert_eq!(context.scan("notes", b"", None, limit, reverse)?, all[..limit]);
+            }
+        }
+        Ok(())
+    });
+    assert_eq!(run.outcome("put", "a b"), "applied ");
+}

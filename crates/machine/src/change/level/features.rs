@@ -186,6 +186,8 @@ features! {
     RequestKeys 4 "requests with the header Idempotency-Key are rejected";
     /// Commands can draw random numbers from a generator that is keyed by a replicated secret.
     KeyedRandom 4 "a client that receives one random value of a command can predict the others";
+    /// A scan merges only those of its command's writes that can be in its page.
+    BoundedScans 4 "a command that alternates scans and writes can take quadratic time";
 }
 
 #[cfg(test)]

@@ -495,7 +495,10 @@ impl<'a> CommandContext<'a> {
         let cut = |bound: &'s [u8]| &bound[..bound.len().min(BOUND_BYTES_MAX)];
         let (start, end) = (cut(start), end.map(cut));
         let own = self.effects.writes.from(table, start);
-        let own: Vec<(&[u8], &Option<Row>)> = own.take_while(|(key, _)| end.is_none_or(|end| *key < end)).collect();
+        let mut own: Vec<(&[u8], &Option<Row>)> = own.take_while(|(key, _)| end.is_none_or(|end| *key < end)).collect();
+        let is_truncated = own.len() > limit
+            && self.tables.catalog.has(Feature::BoundedScans)
+            && truncate_writes(&mut own, limit, reverse);
         let wanted = limit + own.len();
         let mut rows = BTreeMap::new();
         let mut bytes = 0;
@@ -521,8 +524,26 @@ impl<'a> CommandContext<'a> {
                 None => drop(rows.remove(key)),
             }
         }
+        // Later rows may lack one of the omitted writes.
+        while is_truncated && rows.len() > limit {
+            drop(if reverse { rows.pop_first() } else { rows.pop_last() });
+        }
         Ok((rows, bytes >= limits::SCAN_BYTES_MAX))
     }
+}
+
+/// Omits the writes after the first `limit` written rows in the scan's direction. Returns whether there were more rows.
+fn truncate_writes(own: &mut Vec<(&[u8], &Option<Row>)>, limit: usize, reverse: bool) -> bool {
+    if reverse {
+        own.reverse();
+    }
+    let end = own
+        .iter()
+        .enumerate()
+        .filter(|(_, (_, row))| row.is_some())
+        .nth(limit)
+        .map(|(at, _)| at);
+    end.inspect(|end| own.truncate(*end)).is_some()
 }
 
 /// The length to which scan bounds are truncated, because stores limit key lengths. It exceeds every key, including

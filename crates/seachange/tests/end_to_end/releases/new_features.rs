@@ -56,7 +56,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "request-key",
-        features: &[Feature::RequestKeys, Feature::KeyedRandom],
+        features: &[Feature::RequestKeys, Feature::KeyedRandom, Feature::BoundedScans],
         run: |cluster| Box::pin(use_request_key(cluster)),
     },
     Step {
