@@ -26,6 +26,8 @@ interface Cursor {
 export interface Scan {
   /** The unfinished partitions, in the order of their turns. */
   cursors: Cursor[];
+  /** The cursor whose last read failed. It has no further turn until the others have finished. */
+  failed?: Cursor;
   /** The number of partitions of which at least one page has been read. */
   partitions: number;
   records: number;
@@ -57,6 +59,12 @@ function textOf(bytes: Bytes): string {
     : new TextDecoder().decode(Uint8Array.from(atob(bytes.base64), (byte) => byte.charCodeAt(0)));
 }
 
+/** Also decodes the escapes with which JSON libraries write characters outside ASCII. */
+function contains(text: string, sought: string): boolean {
+  const decoded = text.replace(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)));
+  return [text, decoded].some((form) => form.toLowerCase().includes(sought));
+}
+
 /** Searches the first cursor's page backward, up to the limit of matches. */
 function advance(scan: Scan, cursor: Cursor, page: Schemas["RecordPage"], { text, within }: Criteria): Scan {
   const next = { ...scan, cursors: scan.cursors.slice(1), matches: [...scan.matches] };
@@ -69,7 +77,7 @@ function advance(scan: Scan, cursor: Cursor, page: Schemas["RecordPage"], { text
     }
     next.records += 1;
     next.bytes += partsOf(record).reduce((sum, part) => sum + sizeOf(part), 0);
-    if (partsOf(record, within).some((part) => part && textOf(part).toLowerCase().includes(sought))) {
+    if (partsOf(record, within).some((part) => part && contains(textOf(part), sought))) {
       next.matches.push({ ...record, partition });
     }
   }
@@ -77,6 +85,7 @@ function advance(scan: Scan, cursor: Cursor, page: Schemas["RecordPage"], { text
   if (before > page.start) {
     next.cursors.push({ partition, before });
   }
+  next.cursors.sort((a, b) => Number(a === scan.failed) - Number(b === scan.failed));
   return next;
 }
 

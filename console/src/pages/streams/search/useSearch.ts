@@ -46,6 +46,8 @@ export function useSearch(source: Source): Search {
       }
       report("ended");
     } catch (error) {
+      // An unreadable partition must not keep the user from continuing with the others.
+      scan = { ...scan, cursors: [...scan.cursors.slice(1), ...scan.cursors.slice(0, 1)], failed: scan.cursors[0] };
       report("failed", error);
     }
   };
