@@ -10,7 +10,7 @@ pub struct RehearsalFlags {
     /// (10m), or both (10000,10m); add 1-in-K to sample one command in K
     #[arg(long, value_name = "HOW", value_parser = parse)]
     rehearse: Option<RehearsalRequest>,
-    /// An intended difference: reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND or expiry:TABLE,
+    /// An intended difference: reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND, calls:COMMAND or expiry:TABLE,
     /// optionally followed by a JSON pointer (rows:accounts/balance); can be repeated
     #[arg(long, value_name = "WHERE", requires = "rehearse", value_parser = parse_difference)]
     expect_difference: Vec<String>,
