@@ -153,8 +153,10 @@ BINDING(scan) {
         Buffer next = {0};
         buffer_append(&next, last);
         buffer_push(&next, 0);
-        JSValue parts[] = {rows, JS_NewUint8ArrayCopy(js, next.bytes, next.length - reverse), JS_NewInt64(js, length)};
-        result = JS_NewArrayFrom(js, 3, parts);
+        // Only a command can write, and then needs the position of an earlier row to read the rest again.
+        JSValue raw = call.can_write ? JS_NewUint8ArrayCopy(js, page, (size_t)length) : JS_UNDEFINED;
+        JSValue parts[] = {rows, JS_NewUint8ArrayCopy(js, next.bytes, next.length - reverse), JS_NewInt64(js, length), raw};
+        result = JS_NewArrayFrom(js, 4, parts);
         buffer_free(&next);
     }
     heap_free(page);

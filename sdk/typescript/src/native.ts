@@ -12,8 +12,8 @@ export const KINDS = [
 /** The address of a schema in the runtime. */
 type Handle = number;
 
-/** A page of a scan: alternating keys and documents, the bound from which to continue, and the page's size in bytes. */
-type Page = [rows: unknown[], next: Uint8Array, bytes: number];
+/** A page of a scan: alternating keys and documents, the bound from which to continue, its size, and the host's bytes. */
+type Page = [rows: unknown[], next: Uint8Array, bytes: number, raw: Uint8Array | undefined];
 
 /** The functions that the runtime calls. They read their input with `input`, and write their result with `output`. */
 export interface Dispatcher {

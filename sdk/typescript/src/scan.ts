@@ -1,5 +1,5 @@
 import { native, type Key } from "./native.js";
-import { ANYTHING, s, type Json, type Schema } from "./schema.js";
+import { ANYTHING, type Json, type Schema } from "./schema.js";
 import { rowId, stopTracking, trackWrites } from "./writes.js";
 
 export interface Row<T> {
@@ -80,18 +80,13 @@ function* readPages<T>(
   const writes = trackWrites(table);
   // The write count at which each row was returned. Only in an index can a write move a row ahead of the iteration.
   const returned = source === table ? undefined : new Map<string, number>();
-  let rows: unknown[], next: Key, offset: number, id: string;
+  let rows: unknown[], raw: Uint8Array | undefined, next: Key, offset: number, id: string;
   const truncatePage = (written: string) => {
-    if (!returned && written === id) return;
+    if (written === id) return;
     writes.listeners.delete(truncatePage);
-    if (offset === rows.length) return;
-    if (returned) {
-      // A page has only the position of its last row. The table has not been written since the page was read.
-      next = native.scan(source, start, end, s.bytes().handle, offset / 2, reverse)?.[1] ?? next;
-    } else {
-      const key = rows[offset - 2] as Key;
-      next = reverse ? key : typeof key === "string" ? `${key}\0` : Uint8Array.of(...key, 0);
-    }
+    if (offset === rows.length || !raw) return;
+    const position = positionOf(raw, offset / 2 - 1);
+    next = reverse ? position : Uint8Array.of(...position, 0);
     rows.length = offset;
   };
   try {
@@ -101,9 +96,9 @@ function* readPages<T>(
       // Destructuring would cost more fuel than reading a row.
       rows = page[0];
       next = page[1];
+      raw = page[3];
       const fetched = rows.length / 2;
-      const countBefore = writes.count;
-      if (fetched > 1) writes.listeners.add(truncatePage);
+      writes.listeners.add(truncatePage);
       for (offset = 0; offset < rows.length;) {
         const key = rows[offset++] as Key;
         const document = rows[offset++] as T;
@@ -119,8 +114,8 @@ function* readPages<T>(
       }
       if (reverse) end = next;
       else start = next;
-      // A loop that has written is likely to write again, and would discard most of a large page.
-      const isDisturbed = fetched > 1 ? !writes.listeners.delete(truncatePage) : writes.count > countBefore;
+      // A loop that has written another row is likely to do so again, and would discard most of a large page.
+      const isDisturbed = !writes.listeners.delete(truncatePage);
       pageRows = isDisturbed
         ? 1
         : Math.min(2 * pageRows, PAGE_ROWS_MAX, Math.floor((PAGE_BYTES * fetched) / page[2]) || 1);
@@ -129,6 +124,14 @@ function* readPages<T>(
     stopTracking(table, writes);
     writes.listeners.delete(truncatePage);
   }
+}
+
+/** Returns the position of a row in a page, in which each position and each document follows its length. */
+function positionOf(page: Uint8Array, row: number): Uint8Array {
+  const lengths = new DataView(page.buffer);
+  let at = 0;
+  for (let part = 0; part < 2 * row; part++) at += 4 + lengths.getUint32(at, true);
+  return page.slice(at + 4, at + 4 + lengths.getUint32(at, true));
 }
 
 /** Returns the smallest key that is greater than all keys with the prefix, if there is one. */

@@ -125,6 +125,13 @@ test("scans match those of the MemoryHost", async () => {
     assert.deepEqual((await evaluate(code)).reply, visited, name);
 });
 
+test("index loop rewrites 5,000 rows", async () => {
+  const fill = "for (let i = 0; i < 5000; i++) prices.put(`many${i}`, { price: 1e6 })";
+  const each = 'for (const { key } of prices.index("price", { equals: [1e6] }))';
+  for (const code of [fill, `${each} prices.put(key, { price: 1e6 })`, `${each} prices.delete(key)`])
+    assert.equal((await evaluate(`((prices) => { ${code} })(prices)`)).outcome, "applied", code);
+});
+
 test("date libraries work within the limits", async () => {
   for (const code of LIBRARY_USES) {
     const { reply, detail } = await evaluate(withPackages(code));
