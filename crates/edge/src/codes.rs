@@ -184,6 +184,7 @@ impl From<ReadError> for ApiError {
             )
             .with_first_offset(*start),
             ReadError::EventsLost { next, .. } => events_lost(&error, *next),
+            ReadError::Failed(failure) if failure.code() == FailureCode::Overloaded => explain(failure),
             ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
             ReadError::Unconfirmed(_) => ApiError::new(
                 Code::ReadUnconfirmed,

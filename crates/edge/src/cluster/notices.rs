@@ -17,7 +17,7 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
         if api.cluster.rejects_keys() && catalog.serves() {
             notices.push(NodeProblem::new(
                 HealthCode::IdempotencyKeysRejected,
-                "requests with a new Idempotency-Key are rejected",
+                "requests with a new Idempotency-Key are rejected".to_owned(),
             ));
         }
         notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));

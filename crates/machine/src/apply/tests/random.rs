@@ -9,7 +9,7 @@ pub(super) fn draw(context: &mut dyn Context) -> Vec<u8> {
 }
 
 fn with_secrets(secrets: &[u64]) -> Run {
-    let mut run = Run::with_notes(&[]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     run.notes.act = Some(|context| {
         let numbers = draw(context);
         context.emit("notes.log", None, &numbers)
@@ -38,7 +38,17 @@ fn first_secret_keys_the_numbers() {
 fn queries_repeat_no_command() {
     let mut run = with_secrets(&[1]);
     let mut numbers = [command(&mut run), command(&mut run)].concat();
-    let query = run.machine.catalog().active_version("notes").unwrap().manifest.queries[0].clone();
+    let (query, notes) = (
+        "draw".to_owned(),
+        run.machine.catalog_mut().applications.get_mut("notes").unwrap(),
+    );
+    notes
+        .versions
+        .get_mut(&Version(1))
+        .unwrap()
+        .manifest
+        .queries
+        .push(query.clone());
     let read = Read::Query {
         application: "notes".into(),
         query,

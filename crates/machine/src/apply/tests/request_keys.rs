@@ -37,7 +37,7 @@ fn set(run: &mut Run, setting: Setting, value: u64) {
 
 #[test]
 fn key_survives_a_restart() {
-    let mut run = Run::with_notes(&[]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     let first = send(&mut run, keyed("k", "a one"));
     run.machine.save(&mut run.rows);
     run.machine = Machine::load(&run.rows).unwrap();
@@ -52,7 +52,7 @@ fn key_survives_a_restart() {
 
 #[test]
 fn keys_are_scoped_and_reauthorized() {
-    let mut run = Run::with_notes(&[]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     let by = |name: &str| Request {
         caller: Some(Caller::named(name).into()),
         ..keyed("k", "a one")
@@ -64,7 +64,7 @@ fn keys_are_scoped_and_reauthorized() {
 
 #[test]
 fn limit_rejects_only_new_keys() {
-    let mut run = Run::with_notes(&[]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     let first = send(&mut run, keyed("day", "a one"));
     set(&mut run, Setting::IdempotencyKeyBytes, 200);
     set(&mut run, Setting::IdempotencyKeySeconds, 1);
@@ -89,7 +89,7 @@ fn limit_rejects_only_new_keys() {
 
 #[test]
 fn skipped_command_is_not_retried() {
-    let mut run = Run::with_notes(&[]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     let entry = Entry {
         time: TimeMs(run.time),
         body: Body::Requests(vec![keyed("k", "a one")]),

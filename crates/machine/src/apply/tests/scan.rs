@@ -45,7 +45,7 @@ fn truncated_page_reports_more_rows() {
 
 #[test]
 fn pages_are_prefixes_despite_own_writes() {
-    let mut run = Run::with_notes(&[("a", "1"), ("c", "1"), ("e", "1"), ("g", "1"), ("i", "1")]);
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[("a", "1"), ("c", "1"), ("e", "1"), ("g", "1"), ("i", "1")]);
     run.notes.act = Some(|context| {
         for key in [b"b", b"d", b"e", b"f", b"h"] {
             context.put("notes", key, b"2")?;

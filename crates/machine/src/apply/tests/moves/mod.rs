@@ -129,7 +129,11 @@ type Documents = BTreeMap<String, String>;
 
 impl Run {
     pub(super) fn with_notes(notes: &[(&str, &str)]) -> Run {
-        let mut run = Run::at(Level(2));
+        Run::with_notes_at(Level(2), notes)
+    }
+
+    pub(super) fn with_notes_at(level: Level, notes: &[(&str, &str)]) -> Run {
+        let mut run = Run::at(level);
         run.switched(1, 1, &[]);
         for (key, document) in notes {
             run.outcome("put", &format!("{key} {document}"));

@@ -687,7 +687,7 @@ fn failed_timers_are_transferred() {
 
 #[test]
 fn reopening_pauses_unknown_keys() {
-    let ((mut blue, _), change) = (both_clusters(), ChangeId(1));
+    let (mut blue, change) = (Run::with_notes_at(LEVEL_MAX, &[]), ChangeId(1));
     let is_applied = |run: &mut Run, key| matches!(run.entry(Body::Requests(vec![super::request_keys::keyed(key, "a b")])), Ok(Output::Replies(all)) if matches!(all[0].outcome, Outcome::Applied(_)));
     assert!(is_applied(&mut blue, "known"));
     let fence = blue.fence(change);
