@@ -184,8 +184,7 @@ impl From<ReadError> for ApiError {
             )
             .with_first_offset(*start),
             ReadError::EventsLost { next, .. } => events_lost(&error, *next),
-            ReadError::Failed(failure) if failure.code() == FailureCode::Overloaded => explain(failure),
-            ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
+            ReadError::Failed(failure) => failed_read(&error, failure),
             ReadError::Unconfirmed(_) => ApiError::new(
                 Code::ReadUnconfirmed,
                 format!("{error}; retry after a delay, or use consistency=stale to read this node's local state"),
@@ -206,6 +205,13 @@ fn events_lost(error: &ReadError, next: Offset) -> ApiError {
 /// Converts the failure of a command in the entry at `index`.
 pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
     explain(failure).at(index)
+}
+
+fn failed_read(error: &ReadError, failure: &Failure) -> ApiError {
+    match failure.code() {
+        FailureCode::Overloaded => explain(failure),
+        code => ApiError::new(from_failure_code(code), error.to_string()),
+    }
 }
 
 fn explain(failure: &Failure) -> ApiError {

@@ -123,7 +123,10 @@ impl Machine {
             UnknownCommand,
             UnknownCommandVersion,
         ];
-        if matches!(&reply.outcome, Outcome::Failed(failure) if unserved.contains(&failure.code())) {
+        // To a client, a missing documents application is a missing collection, which is a result of the write.
+        let is_result =
+            |code| !unserved.contains(&code) || (code, request.application) == (UnknownApplication, DOCUMENTS);
+        if matches!(&reply.outcome, Outcome::Failed(failure) if !is_result(failure.code())) {
             return Ok(());
         }
 

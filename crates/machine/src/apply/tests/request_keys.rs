@@ -119,6 +119,11 @@ fn key_waits_for_the_installation() {
         failure(&mut run, keyed("k", "a one")),
         Some(FailureCode::UnknownApplication)
     );
+    let write = Request {
+        application: DOCUMENTS.into(),
+        ..keyed("d", "{}")
+    };
+    assert_eq!(send(&mut run, write.clone()), send(&mut run, write));
     run.switched(1, 1, &[]);
     assert_eq!(failure(&mut run, keyed("k", "a one")), None);
 }

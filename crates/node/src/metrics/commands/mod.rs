@@ -66,7 +66,7 @@ impl State {
         self.series.get_mut(application)?.get_mut(command)
     }
 
-    /// Returns the series for a name that has none of its own, unless the limit prevents its creation.
+    /// Returns the series for a name that has no separate one, unless the limit prevents its creation.
     #[cold]
     fn admit(&mut self, run: CommandRun<'_>) -> Option<&mut Box<Series>> {
         let application = &run.manifest.application;

@@ -96,9 +96,6 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     if details.stage != Stage::Aborted {
         admin.abort(id, None).await?;
         warn_if_unchecked(&admin, &details).await?;
-        if details.follow && details.trouble.is_some() && details.kafka.is_none() {
-            output::progress(super::request_keys::WITHOUT_CUTOVER);
-        }
     }
     notify_source(&admin, &details, remote, environment).await?;
     show::print(&show::fetch(&admin, id).await?, cluster)
@@ -165,7 +162,11 @@ pub(super) async fn notify_source(
         Ok::<(), client::Error>(())
     };
     let id = stopped.id;
-    match timeout(environment, NOTIFY_TIME_MAX, notify).await {
+    let notified = timeout(environment, NOTIFY_TIME_MAX, notify).await;
+    if stopped.follow && !matches!(notified, Ok(Ok(()))) {
+        output::progress(super::request_keys::WITHOUT_CUTOVER);
+    }
+    match notified {
         Ok(Ok(())) => {}
         Ok(Err(error)) if is_rejected(&error) => output::progress(format!(
             "warning: the other cluster rejected the request, so it still expects a takeover by this one. Run \

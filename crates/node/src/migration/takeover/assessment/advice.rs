@@ -145,7 +145,10 @@ fn consumer(assessment: Assessment<'_>, consumer: &ConsumerRecord) -> Option<Fin
 fn setting(assessment: Assessment<'_>, record: &SettingRecord) -> Option<Finding> {
     let (name, known) = (&record.name, Setting::named(&record.name));
     let own = known.and_then(|setting| assessment.catalog.setting(setting));
-    if own == record.value || known == Some(Setting::RollingSince) {
+    let is_copied = known == Some(Setting::IdempotencyKeysPaused)
+        && record.value == Some(1)
+        && assessment.catalog.has(Feature::RequestKeys);
+    if own == record.value || is_copied || known == Some(Setting::RollingSince) {
         return None;
     }
     let [theirs, ours] = [record.value, own].map(|value| value.map_or("unset".to_owned(), |value| value.to_string()));
