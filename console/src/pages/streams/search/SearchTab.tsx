@@ -18,6 +18,7 @@ function describe({ scan }: SearchState, source: Source): string {
   }, 0);
   return [
     `${found} in ${plural(scan.records, nounOf(source))} (${formatBytes(scan.bytes)})${source.kind === "topic" ? partitions : ""}.`,
+    scan.cursors.length > 1 && "Partitions take turns, so newer matches may follow.",
     left > 0 && `Up to ${formatCount(left)} more to search.`,
     scan.earlierMatches > 0 && `The first ${formatCount(scan.earlierMatches)} matches are no longer shown.`,
   ]
