@@ -23,6 +23,24 @@ pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
     environment: &Environment,
     read: impl FnOnce(Admin, Result<ReadView, Code>) -> F,
 ) -> anyhow::Result<T> {
+    let (result, cause) = with_view(admin, application, consistency, environment, read).await?;
+    if let Some(cause) = cause {
+        output::progress(format!(
+            "warning: the rows may reflect different log indexes: {}",
+            output::one_line(&cause)
+        ));
+    }
+    Ok(result)
+}
+
+/// Like [`consistently`], but returns the reason why there was no view instead of printing it.
+pub(crate) async fn with_view<T, F: Future<Output = anyhow::Result<T>>>(
+    admin: &Admin,
+    application: &str,
+    consistency: Consistency,
+    environment: &Environment,
+    read: impl FnOnce(Admin, Result<ReadView, Code>) -> F,
+) -> anyhow::Result<(T, Option<String>)> {
     let view = match admin.open_view(application, consistency).await {
         Ok(view) => view,
         Err(error) => {
@@ -36,25 +54,22 @@ pub(crate) async fn consistently<T, F: Future<Output = anyhow::Result<T>>>(
             if error.exit == Exit::Unreachable {
                 return Err(error.into());
             }
-            let result = read(admin.clone(), Err(code)).await?;
-            output::progress(format!(
-                "warning: the rows may reflect different log indexes: {}",
-                output::one_line(&cause)
-            ));
-            return Ok(result);
+            return Ok((read(admin.clone(), Err(code)).await?, Some(cause)));
         }
     };
     let result = read(admin.clone().in_view(&view), Ok(view.clone())).await;
     timeout(environment, CLOSE_TIME_MAX, pin!(admin.close_view(application, &view)))
         .await
         .ok();
-    result.map_err(|error| match error.downcast::<client::Error>() {
-        Ok(error) if matches!(error.code(), Code::Unavailable | Code::OutcomeUnknown | Code::Timeout) => {
-            let mut error = explain(error);
-            error.what = format!("the result is incomplete: {}", error.what);
-            error.into()
-        }
-        Ok(error) => error.into(),
-        Err(error) => error,
-    })
+    result
+        .map(|it| (it, None))
+        .map_err(|error| match error.downcast::<client::Error>() {
+            Ok(error) if matches!(error.code(), Code::Unavailable | Code::OutcomeUnknown | Code::Timeout) => {
+                let mut error = explain(error);
+                error.what = format!("the result is incomplete: {}", error.what);
+                error.into()
+            }
+            Ok(error) => error.into(),
+            Err(error) => error,
+        })
 }

@@ -189,7 +189,10 @@ async fn released_node_rejects_only_extended_rows() {
     site.line.ok(&["send", "ledger", "open", ADA]);
     assert_eq!(
         site.omissions("ledger", &[]),
-        json!([["expiry_times", "ledger:expiry", null]])
+        json!([
+            ["expiry_times", "ledger:expiry", null],
+            ["consistency", "ledger:consistency", null]
+        ])
     );
     let file = site.export("ledger", &[]);
     site.line.ok(&["send", "ledger", "open", &ADA.replace("ada", "alan")]);

@@ -23,7 +23,7 @@ use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output_file::{self, Compressor};
 use crate::cli::{durable_file, output};
-use crate::commands::tables::view::consistently;
+use crate::commands::tables::view::with_view;
 
 /// Flags of `migrate export`.
 #[derive(Debug, clap::Args)]
@@ -65,22 +65,23 @@ impl ExportArguments {
     /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        consistently(
+        with_view(
             &admin,
             &self.app,
             Consistency::default(),
             &environment,
-            |admin, view| self.run_with(admin, view.is_err_and(|code| code != Code::NotFound)),
+            |admin, view| self.run_with(admin, view.err()),
         )
         .await
+        .map(drop)
     }
 
-    async fn run_with(&self, admin: Admin, is_view_refused: bool) -> anyhow::Result<()> {
+    async fn run_with(&self, admin: Admin, view_error: Option<Code>) -> anyhow::Result<()> {
         let selection = Selection::fetch(&admin, self).await?;
         warn_if_stale(&admin).await;
         let mut omitted = selection.omissions(&self.app).await;
         omitted.extend(omissions::outside_tables(&admin, &self.app).await);
-        omitted.extend(is_view_refused.then(|| {
+        omitted.extend(view_error.map(|_| {
             Omission::new(
                 "consistency",
                 format!("{}:consistency", self.app),
@@ -89,6 +90,8 @@ impl ExportArguments {
             )
         }));
         omitted.iter().for_each(|omission| omission.report(self.cluster.json));
+        // A strict export from a release without views has never had to accept that.
+        omitted.pop_if(|_| view_error == Some(Code::NotFound));
         if self.strict {
             omissions::require_accepted(&omitted, &self.exclude)?;
         }
