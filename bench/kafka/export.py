@@ -20,7 +20,7 @@ def rate_during(node: Node, action: Callable[[], object]) -> tuple[float, float]
     """Returns the transfers per second during an action, and its duration."""
 
     def transfers() -> int:
-        streams = json.loads(node.run("stream", "list", "--json"))["streams"]
+        streams = map(json.loads, node.run("stream", "list", "--json").splitlines())
         return next(int(it["end"]) for it in streams if it["name"] == "ledger.transfers")
 
     first, began = transfers(), time.monotonic()
