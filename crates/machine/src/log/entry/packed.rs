@@ -229,11 +229,12 @@ impl<'a> RequestView<'a> {
 }
 
 /// Reads a request's position in its session, or its request key.
-#[inline]
+#[inline(always)]
 pub(super) fn read_keys<'a>(reader: &mut Reader<'a>) -> Result<(Option<IdempotencyKey>, Option<&'a str>), Error> {
-    if reader.clone().byte()? == HAS_REQUEST_KEY {
-        reader.byte()?;
-        return Ok((None, Some(reader.text()?)));
+    match reader.byte()? {
+        0 => Ok((None, None)),
+        1 => Ok((Some(Codec::decode(reader)?), None)),
+        HAS_REQUEST_KEY => Ok((None, Some(reader.text()?))),
+        _ => Err(reader.invalid("a request has an unknown kind of key")),
     }
-    Ok((Codec::decode(reader)?, None))
 }
