@@ -137,7 +137,9 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => UNREADABLE_REMEDY,
-        C::IdempotencyKeysRejected => "check the settings idempotency-keys-paused and idempotency-key-bytes",
+        C::IdempotencyKeysRejected => {
+            "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0"
+        }
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
         C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
         C::TimersUncounted => "try again",

@@ -85,6 +85,9 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
                 let reason = format!("takeover {takeover} depends on this migration: abort that change first");
                 return Err(refused("step_refused", reason));
             }
+            if catalog.running_migration(id).is_some_and(|it| it.plan.follow) {
+                catalog.withdraw_key_acceptance();
+            }
             kafka_import::release_copies(catalog, id);
             lifecycle::end(catalog, id, Stage::Aborted);
             Ok(ChangeEventKind::MigrationStopped)

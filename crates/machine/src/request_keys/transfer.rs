@@ -1,5 +1,7 @@
 //! Copies the keys in a takeover. Records are numbered and never change, so a number is a sufficient cursor.
 
+use std::collections::BTreeSet;
+
 use super::model::{Cursor, RECORD, Record, TABLE, load_record, number_in, numbers_of, record_key};
 use crate::state::system::decode;
 use crate::{ChangeId, Machine, StateError, StateRead, StateTxn};
@@ -9,6 +11,7 @@ impl Machine {
     pub(crate) fn export_keys(
         &self,
         cursor: &mut Cursor,
+        applications: &BTreeSet<String>,
         state: &dyn StateRead,
         admits: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Vec<Record>, StateError> {
@@ -36,7 +39,7 @@ impl Machine {
         )?;
         *cursor = Cursor {
             time: self.time(),
-            is_paused: self.are_keys_paused(),
+            is_paused: self.are_keys_paused(&|it| applications.contains(it)),
             takeovers,
             next_number,
             remaining: Some(summary.next_number.saturating_sub(next_number)),

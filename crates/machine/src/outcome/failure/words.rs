@@ -28,10 +28,12 @@ impl Cause {
     }
 }
 
+const INVALID_TIMER: &str = "the application gave a timer that cannot be understood: it is a JSON object with `at_ms`, \
+    `command` and `payload`";
 const KEY_REUSED: &str =
     "the Idempotency-Key was used for a different request, so this one had no effect: use a new key";
-const KEYS_PAUSED: &str = "this attempt had no effect, but a lost cluster may have applied an earlier one with this Idempotency-Key: \
-    an operator can accept that risk with `seachange settings unset idempotency-keys-paused`";
+const KEYS_PAUSED: &str = "this attempt had no effect, but another cluster may have applied an earlier one with this Idempotency-Key: \
+    an operator can accept that risk with `seachange settings set idempotency-keys-paused 0`";
 const KEYS_FULL: &str = "the cluster cannot store another Idempotency-Key, so the request had no effect: retry after older \
     keys have expired, or raise the setting idempotency-key-bytes";
 
@@ -75,8 +77,10 @@ impl Display for Cause {
                 "session {session} has used sequence {sequence} for another command: this one was not applied; count on, or open a \
                  session of its own after a restart"
             ),
-            Cause::KeysPaused => formatter.write_str(KEYS_PAUSED), Cause::KeyReused => formatter.write_str(KEY_REUSED),
-Cause::KeysFull { bytes_max } => write!(formatter, "{KEYS_FULL}, which is {bytes_max}"), Cause::Upcast { failed } => failed.fmt(formatter),
+            Cause::KeysPaused => formatter.write_str(KEYS_PAUSED),
+            Cause::KeyReused => formatter.write_str(KEY_REUSED),
+            Cause::KeysFull { bytes_max } => write!(formatter, "{KEYS_FULL}, which is {bytes_max}"),
+            Cause::Upcast { failed } => failed.fmt(formatter),
             Cause::Trapped { reason: Some(why) } => {
                 write!(formatter, "the application trapped: {why}; nothing was changed")
             }
@@ -104,9 +108,7 @@ Cause::KeysFull { bytes_max } => write!(formatter, "{KEYS_FULL}, which is {bytes
             Cause::Unmoved { row } => row.fmt(formatter),
             Cause::TooLarge { subject: what } => what.fmt(formatter),
             Cause::InvalidBounds { index } => unread_bounds(formatter, index),
-            Cause::InvalidTimer => formatter.write_str(
-                "the application gave a timer that cannot be understood: it is a JSON object with `at_ms`, `command` and `payload`",
-            ),
+            Cause::InvalidTimer => formatter.write_str(INVALID_TIMER),
             Cause::Arriving { application, change } => arriving(formatter, application, *change),
             Cause::Denied { name, action } => formatter.write_str(&action::denied(name, action)),
             Cause::InvalidHostCall { done } => {

@@ -93,7 +93,7 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::StreamLocalRetainBytes | Setting::StreamLocalRetainHours) => "no local limit",
         Some(Setting::IdempotencyKeySeconds) => "keys last 24 hours",
         Some(Setting::IdempotencyKeyBytes) => "keys may use 1 GiB",
-        Some(Setting::IdempotencyKeysPaused) => "new keys are accepted",
+        Some(Setting::IdempotencyKeysPaused) => "new keys are accepted, except after a stopped migration",
         None => "not set",
     }
 }

@@ -96,6 +96,7 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     if details.stage != Stage::Aborted {
         admin.abort(id, None).await?;
         warn_if_unchecked(&admin, &details).await?;
+        super::request_keys::report_pause(&admin, &details).await;
     }
     notify_source(&admin, &details, remote, environment).await?;
     show::print(&show::fetch(&admin, id).await?, cluster)
@@ -162,11 +163,7 @@ pub(super) async fn notify_source(
         Ok::<(), client::Error>(())
     };
     let id = stopped.id;
-    let notified = timeout(environment, NOTIFY_TIME_MAX, notify).await;
-    if stopped.follow && !matches!(notified, Ok(Ok(()))) {
-        output::progress(super::request_keys::WITHOUT_CUTOVER);
-    }
-    match notified {
+    match timeout(environment, NOTIFY_TIME_MAX, notify).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) if is_rejected(&error) => output::progress(format!(
             "warning: the other cluster rejected the request, so it still expects a takeover by this one. Run \

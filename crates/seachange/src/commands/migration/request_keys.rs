@@ -1,15 +1,31 @@
 //! Reports the idempotency keys that stay in the source.
 
 use client::Admin;
-use client::wire::{TakeoverFinding, TakeoverFindingStatus};
+use client::wire::{MigrationStatus, TakeoverFinding, TakeoverFindingStatus};
 use machine::log::codec::Codec;
+use machine::migration::model::topics::TOPICS;
 use machine::request_keys::model::COUNT_REQUEST;
 use machine::{ClientStatePage, Feature};
 
 use super::dry_run::finding;
+use crate::output;
 
-pub(super) const WITHOUT_CUTOVER: &str = "warning: only a cutover copies idempotency keys. If the source's clients continue \
-    here, their retries can be applied twice. To reject unknown keys, run `seachange settings set idempotency-keys-paused 1`.";
+/// Tells the operator that a stopped migration has paused its application's keys.
+pub(super) async fn report_pause(admin: &Admin, stopped: &MigrationStatus) {
+    if stopped.follow
+        && stopped.application != TOPICS
+        && admin
+            .level()
+            .await
+            .is_ok_and(|it| it.level >= Feature::RequestKeys.level().0)
+    {
+        output::progress(format!(
+            "note: {} rejects new idempotency keys for one key lifetime, because the source may have applied them. \
+             If no client retries a request to the source here, run `seachange settings set idempotency-keys-paused 0`",
+            stopped.application
+        ));
+    }
+}
 
 /// Returns a warning if the destination cannot receive the source's keys. A released destination does not know of them.
 pub(super) async fn uncopied(

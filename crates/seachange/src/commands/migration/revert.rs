@@ -375,11 +375,11 @@ impl ReopenArguments {
         if admin
             .settings()
             .await
-            .is_ok_and(|all| all.settings.iter().any(|it| it.name == pause && it.value.is_some()))
+            .is_ok_and(|all| all.settings.iter().any(|it| it.name == pause && it.value == Some(1)))
         {
             output::progress(format!(
                 "note: new idempotency keys are rejected, because the lost cluster may have applied them. \
-                 When no client retries an earlier request any more, run `seachange settings unset {pause}`"
+                 When no client retries an earlier request any more, run `seachange settings set {pause} 0`"
             ));
         }
         let text = format!(

@@ -380,3 +380,36 @@ fn copied_keys_need_a_takeover() {
     assert!(it.target.run.machine.rejects_keys());
     assert!(it.target.run.entry(requests(3000..6000)) == late);
 }
+
+#[test]
+fn stopped_migration_pauses_new_keys() {
+    for is_accepted in [false, true] {
+        let mut it = Cutover::new(json!([]));
+        let migration = it.target.catalog().migrations().next().unwrap().0;
+        let run = &mut it.target.run;
+        let accept = Body::ChangeSetting(crate::ChangeSetting {
+            setting: crate::Setting::IdempotencyKeysPaused,
+            value: Some(0),
+        });
+        run.control(accept.clone());
+        for change in [it.change, migration] {
+            let decision = run.step(change, crate::Step::Abort);
+            assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
+        }
+        let is_paused = |run: &mut Run, application: &str| {
+            let mut request = crate::apply::tests::request_keys::keyed(application, "a b");
+            request.application = application.to_owned();
+            let Ok(Output::Replies(replies)) = run.entry(Body::Requests(vec![request])) else {
+                panic!("no reply")
+            };
+            replies[0].outcome == Outcome::Failed(crate::Cause::KeysPaused.into())
+        };
+        assert!(is_paused(run, "notes") && !is_paused(run, "other"));
+        if is_accepted {
+            run.control(accept);
+        } else {
+            run.time += 25 * 3_600_000;
+        }
+        assert!(!is_paused(run, "notes"));
+    }
+}
