@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use client::wire::{KafkaMigrationRequest, KafkaSwitchRequest};
+use client::wire::{KafkaMigrationRequest, KafkaSwitchRequest, Stage};
 use futures::future::try_join;
 use kafka::fetched::committed_records;
-use kafka::messages::{Fetch, FetchPartition, ListGroups, Metadata, OffsetFetch, READ_COMMITTED};
+use kafka::messages::{
+    Commit, Fetch, FetchPartition, ListGroups, Metadata, MetadataResponse, OffsetCommit, OffsetFetch, READ_COMMITTED,
+};
 use machine::Offset;
 use machine::kafka::Record;
 
@@ -39,6 +41,11 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
     request.exclude = ["ledger.*", "bench.*", machine::AUDIT_STREAM].map(str::to_owned).into();
     let plan = async { Ok(context.retry(|| target.plan_kafka_migration(&request)).await.change) };
     let (id, ()) = try_join(plan, super::run(context)).await?;
+    // Offsets are also copied periodically, so the switch must follow this commit at once.
+    while context.retry(|| target.migration_status(id)).await.stage != Stage::Ready {
+        context.pause().await;
+    }
+    context.retry(|| commit_last_offset(context, &request.from)).await;
     let switch = KafkaSwitchRequest::default();
     let topics = context
         .retry(|| target.switch_kafka_migration(id, &switch))
@@ -60,7 +67,7 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
     )
 }
 
-async fn read(context: &Context, brokers: &[String], topics: &BTreeMap<String, String>) -> anyhow::Result<Contents> {
+async fn connect_to_leader(context: &Context, brokers: &[String]) -> anyhow::Result<(Connection, MetadataResponse)> {
     let metadata = Connection::open(context, &context.pick(brokers))
         .await?
         .call(&Metadata::default())
@@ -70,7 +77,26 @@ async fn read(context: &Context, brokers: &[String], topics: &BTreeMap<String, S
         .iter()
         .find(|it| it.endpoint.node == metadata.controller)
         .context("Metadata lists no leader")?;
-    let (mut leader, mut contents) = (Connection::to(context, &leader.endpoint).await?, Contents::default());
+    Ok((Connection::to(context, &leader.endpoint).await?, metadata))
+}
+
+async fn commit_last_offset(context: &Context, brokers: &[String]) -> anyhow::Result<()> {
+    let request = OffsetCommit {
+        group: "last".to_owned(),
+        generation: -1,
+        topics: vec![(super::TOPIC.to_owned(), vec![Commit::default()])],
+        ..OffsetCommit::default()
+    };
+    let response = connect_to_leader(context, brokers).await?.0.call(&request).await?;
+    for (_, code) in response.topics.into_iter().flat_map(|(_, partitions)| partitions) {
+        accept("OffsetCommit", code)?;
+    }
+    Ok(())
+}
+
+async fn read(context: &Context, brokers: &[String], topics: &BTreeMap<String, String>) -> anyhow::Result<Contents> {
+    let (mut leader, metadata) = connect_to_leader(context, brokers).await?;
+    let mut contents = Contents::default();
     for name in topics.keys() {
         let topic = metadata
             .topics
