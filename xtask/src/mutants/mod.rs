@@ -4,11 +4,15 @@
 //! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count. Otherwise, a line
 //! `Scenario: NAME` names a scenario to run before the seeds. A line `Suite: NAME` selects the suite of the seeds.
 
+mod combine;
+
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use self::combine::Source;
 use crate::peers::{Sources, cargo_sharing_dependencies};
 
 /// Seeds to try before the scenarios, for a mutant that names no limit.
@@ -21,26 +25,79 @@ const VENDORED_FILES: &str = "vendored/*";
 /// Tests the named mutants, or all of them if `names` is empty.
 pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     let tree = root.join("target/mutants/tree");
+    let mut selected = patches(root)?;
+    if let Some(name) = names
+        .iter()
+        .find(|name| selected.iter().all(|it| name_of(it) != **name))
+    {
+        bail!("the mutant {name} does not exist");
+    }
+    selected.retain(|it| names.is_empty() || names.contains(&name_of(it)));
+    let combined = combine(root, &tree, &selected)?;
+    println!("mutants: {} of {} share one build", combined.len(), selected.len());
+    if !combined.is_empty() {
+        build(root, &tree)?;
+    }
+    selected.sort_by_key(|it| !combined.contains(it));
     let mut survived = Vec::new();
-    for patch in patches(root)? {
-        let name = patch.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        if !names.is_empty() && !names.contains(&name) {
-            continue;
+    for patch in selected {
+        if !combined.contains(&patch) {
+            copy(root, &tree)?;
+            if changes_library(&patch)? {
+                copy_library(root, &tree)?;
+            }
+            apply(&tree, &patch)?;
+            build(root, &tree)?;
         }
-        copy(root, &tree)?;
-        if changes_library(&patch)? {
-            copy_library(root, &tree)?;
-        }
-        apply(&tree, &patch)?;
-        match is_found(root, &tree, &std::fs::read_to_string(&patch)?)? {
-            Some(by) => println!("mutants: {name}: found by {by}"),
-            None => survived.push(name),
+        let name = name_of(&patch);
+        if let Some(by) = is_found(&tree, &name, &std::fs::read_to_string(&patch)?)? {
+            println!("mutants: {name}: found by {by}");
+        } else {
+            println!("mutants: {name}: survived");
+            survived.push(name);
         }
     }
     if survived.is_empty() {
         return Ok(());
     }
     bail!("the simulator did not find these mutants: {}", survived.join(", "))
+}
+
+fn name_of(patch: &Path) -> String {
+    patch.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Writes all mutants that can share a build to `tree`, and returns their patches.
+fn combine(root: &Path, tree: &Path, patches: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
+    let (mut sources, mut combined) = (BTreeMap::new(), Vec::new());
+    let read = |file: &Path| std::fs::read_to_string(file).map(|it| Source::parse(&it));
+    copy(root, tree)?;
+    for patch in patches {
+        let text = std::fs::read_to_string(patch)?;
+        let files = Vec::from_iter(
+            text.lines()
+                .filter_map(|it| Some(tree.join(it.strip_prefix("+++ b/")?))),
+        );
+        if changes_library(patch)? || !files.iter().all(|it| it.exists()) {
+            continue;
+        }
+        for file in &files {
+            sources.entry(file.clone()).or_insert(read(file)?);
+        }
+        apply(tree, patch)?;
+        let mutated: Vec<Source> = files.iter().map(|it| read(it)).collect::<Result<_, _>>()?;
+        copy(root, tree)?;
+        if files.iter().zip(&mutated).all(|(file, it)| sources[file].admits(it)) {
+            for (file, it) in files.into_iter().zip(&mutated) {
+                sources.entry(file).or_default().add(&name_of(patch), it);
+            }
+            combined.push(patch.clone());
+        }
+    }
+    for (file, source) in sources {
+        std::fs::write(file, source.to_text())?;
+    }
+    Ok(combined)
 }
 
 /// Returns the rest of the line in a patch's description that starts with `label`.
@@ -162,9 +219,7 @@ fn apply(tree: &Path, patch: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
-fn is_found(root: &Path, tree: &Path, patch: &str) -> anyhow::Result<Option<String>> {
-    let seed_limit = seed_limit(patch)?;
+fn build(root: &Path, tree: &Path) -> anyhow::Result<()> {
     let mut build = cargo_sharing_dependencies(root, tree, Sources::Mutant);
     // The example enables the features of dev-dependencies, with which the tests have compiled the dependencies.
     build.args([
@@ -179,8 +234,17 @@ fn is_found(root: &Path, tree: &Path, patch: &str) -> anyhow::Result<Option<Stri
     if !build.env("CARGO_INCREMENTAL", "1").status()?.success() {
         bail!("the mutant does not compile");
     }
+    Ok(())
+}
+
+/// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
+fn is_found(tree: &Path, name: &str, patch: &str) -> anyhow::Result<Option<String>> {
+    let seed_limit = seed_limit(patch)?;
     let violation = |arguments: &[&str]| -> anyhow::Result<Option<String>> {
-        let stdout = Command::new(tree.join("target/debug/sim")).args(arguments).output()?;
+        let stdout = Command::new(tree.join("target/debug/sim"))
+            .env(combine::VARIABLE, name)
+            .args(arguments)
+            .output()?;
         let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
         Ok(stdout.lines().find(|line| is_violation(line)).map(str::to_owned))
     };
