@@ -393,8 +393,8 @@ fn stopped_migration_pauses_new_keys() {
         });
         run.control(accept.clone());
         for change in [it.change, migration] {
-            let decision = run.step(change, crate::Step::Abort);
-            assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
+            run.step(change, crate::Step::Abort);
+            assert_eq!(run.machine.catalog.changes[&change].stage, Stage::Aborted);
         }
         let is_paused = |run: &mut Run, application: &str| {
             let mut request = crate::apply::tests::request_keys::keyed(application, "a b");
