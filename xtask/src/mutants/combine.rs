@@ -25,14 +25,15 @@ impl Source {
                 source.arms.push(String::new());
             }
             part.push_str(line);
+            let closing = || format!("{}}}\n", &line[..line.len() - line.trim_start().len()]);
             let mut words = line.split_whitespace();
             if end.is_none() && words.find(|it| !it.starts_with("pub") && *it != "async") == Some("fn") {
-                signature = Some(format!("{}}}\n", &line[..line.len() - line.trim_start().len()]));
+                signature = Some(closing());
             }
             // The arms of a match cannot return different opaque types.
             if line.contains("-> impl ") || line.ends_with(";\n") || line.ends_with("}\n") {
                 signature = None;
-            } else if signature.is_some() && line.ends_with("{\n") {
+            } else if signature == Some(closing()) && line.ends_with("{\n") {
                 end = signature.take();
                 source.outline.push(std::mem::take(&mut part));
             }
