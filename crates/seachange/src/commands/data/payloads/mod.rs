@@ -288,11 +288,21 @@ impl Payloads {
     /// # Errors
     /// The start of the file cannot be read.
     pub fn survey(mut self) -> Result<Survey, Unreadable> {
+        self.read_start()?;
+        Ok(self.findings())
+    }
+
+    pub(super) fn read_start(&mut self) -> Result<(), Unreadable> {
         while self.text_bytes.load(Ordering::Relaxed) < SURVEY_BYTES && self.next_payload()?.is_some() {}
-        Ok(match &self.reading {
+        Ok(())
+    }
+
+    /// Returns the types of the rows that have been read.
+    pub(super) fn findings(&self) -> Survey {
+        match &self.reading {
             Reading::Table(table) => table.survey(),
             Reading::Lines(_) | Reading::Values(_) => Survey::default(),
-        })
+        }
     }
 
     /// Returns the next payload, or `None` at the end of the file.

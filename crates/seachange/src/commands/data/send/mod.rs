@@ -3,6 +3,7 @@
 mod blobs;
 mod dispatch;
 mod file;
+mod pipe;
 pub(crate) mod reading;
 mod report;
 pub(crate) mod selection;

@@ -85,7 +85,7 @@ pub(crate) fn display_name(path: &Path) -> String {
 /// devices.
 pub(crate) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
     if path == Path::new("-") {
-        let file = std::io::stdin().as_fd().try_clone_to_owned().map(File::from).ok();
+        let file = standard_input().ok();
         let redirected = file.and_then(|file| {
             file.metadata()
                 .ok()
@@ -115,18 +115,15 @@ pub(crate) async fn begin(
     let bytes = Arc::<AtomicU64>::default();
     let (opened, was_opened) = oneshot::channel();
     let (batches, receiver) = mpsc::channel(BATCHES_WAITING);
-    let counted = bytes.clone();
+    let (counted, inner) = (bytes.clone(), environment.clone());
     environment.spawn_worker("payloads", async move {
         let batch_max = if bytes_total.is_some() { BATCH } else { 1 };
-        let checked = match (&file, bytes_total) {
-            (Some(file), Some(_)) => survey(file, &expected).map(|survey| expected.survey = survey),
-            (Some(_) | None, _) => Ok(()),
-        };
-        let source: Box<dyn Read + Send> = match file {
-            Some(file) => Box::new(CountingReader(file, counted)),
-            None => Box::new(CountingReader(std::io::stdin(), counted)),
-        };
-        match checked.and_then(|()| Payloads::open(source, &expected)) {
+        let surveyed = survey(file, bytes_total.is_none(), &expected, inner);
+        let payloads = surveyed.and_then(|(survey, source)| {
+            expected.survey = survey;
+            Payloads::open(Box::new(CountingReader(source, counted)), &expected)
+        });
+        match payloads {
             Ok(payloads) => {
                 // The receiver is gone if the command has already ended.
                 let _ = opened.send(Ok((
@@ -153,11 +150,20 @@ pub(crate) async fn begin(
 }
 
 /// Makes the first pass over the file, and then rewinds it.
-fn survey(mut file: &File, expected: &ReadOptions) -> Result<Survey, Unreadable> {
+fn survey(
+    file: Option<File>,
+    is_pipe: bool,
+    expected: &ReadOptions,
+    environment: Environment,
+) -> Result<(Survey, Box<dyn Read + Send>), Unreadable> {
+    let mut file = file.map_or_else(standard_input, Ok)?;
+    if is_pipe {
+        return super::pipe::survey(file, expected, environment);
+    }
     let start = file.stream_position()?;
     let survey = Payloads::open(Box::new(file.try_clone()?), expected)?.survey()?;
     file.seek(SeekFrom::Start(start))?;
-    Ok(survey)
+    Ok((survey, Box::new(file)))
 }
 
 async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, to: &mpsc::Sender<Batch>) {
@@ -197,6 +203,10 @@ async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, t
             }
         }
     }
+}
+
+fn standard_input() -> std::io::Result<File> {
+    std::io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
 #[cfg(test)]
