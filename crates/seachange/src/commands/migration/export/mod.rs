@@ -21,6 +21,7 @@ use self::line::{Line, quoted};
 use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
+use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output_file::{self, Compressor};
 use crate::cli::{durable_file, output};
 use crate::commands::tables::view::with_view;
@@ -102,7 +103,13 @@ impl ExportArguments {
         let destination = Destination::create(path).with_context(cannot_write)?;
         output_file::warn_if_misleading(path, "ndjson");
         let mut out = Compressor::new(path, &destination.file);
-        let count = self.export(&selection, &mut out).await?;
+        let export = self.export(&selection, &mut out);
+        // A write to a pipe can block, and a signal must then end the process.
+        let count = if destination.partial.is_some() {
+            unless_interrupted(export).await?
+        } else {
+            export.await?
+        };
         out.finish().with_context(cannot_write)?;
         destination.complete().with_context(cannot_write)?;
         let count = output::grouped(count);
