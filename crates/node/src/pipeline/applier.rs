@@ -278,8 +278,12 @@ impl Applier {
         let mut stopped = Ok(());
         let mut started = self.metrics.clock.now();
         for committed in rest.iter_mut() {
+            let applications = guard.machine.catalog().applications.len();
             match self.apply_one(&mut guard, committed) {
                 Ok(reply) => {
+                    if guard.machine.catalog().applications.len() < applications {
+                        self.metrics.commands.forget_purged(guard.machine.catalog());
+                    }
                     started =
                         self.metrics
                             .entry_applied(committed.index, committed.machine_entry(), reply.output(), started);

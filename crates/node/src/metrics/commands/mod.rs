@@ -8,7 +8,7 @@ mod windows;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use machine::{CommandRun, LoggedLine, Outcome, RecentCommands, TimeMs};
+use machine::{Catalog, CommandRun, LoggedLine, Outcome, RecentCommands, TimeMs};
 use parking_lot::Mutex;
 
 use lines::Lines;
@@ -113,6 +113,13 @@ impl CommandMetrics {
         } else if let Some(series) = state.admit(run) {
             series.record(sequence, run, timing, lines);
         }
+    }
+
+    /// Discards the runs of purged applications, whose log lines must not reappear after an installation of the same name.
+    pub fn forget_purged(&self, catalog: &Catalog) {
+        let mut state = self.0.lock();
+        state.series.retain(|name, _| catalog.applications.contains_key(name));
+        state.series_count = state.series.values().map(BTreeMap::len).sum();
     }
 
     pub fn summaries(&self, application: &str, now: TimeMs) -> RecentCommands {
