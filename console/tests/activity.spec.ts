@@ -1,5 +1,6 @@
 import type { Schemas } from "../src/api/types";
 import { checkPage, expect, HTML, open, test } from "./support";
+import { canvasText, recordCanvasText } from "./support/canvas";
 import { writeEcho } from "./support/echo";
 
 /** Returns the history of a member with 50 commands per second, `cpu` percent of a core, and an election at half time. */
@@ -70,4 +71,32 @@ test("commands show their failures and log lines", async ({ page, startCluster }
   await open(page, cluster, "/applications/echo/activity", await cluster.token("clerk"));
   await expect(page.getByText("You may not read this application’s log lines")).toBeVisible();
   await expect(rows("Commands")).toHaveCount(3);
+});
+
+test("close switches share one label", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  await cluster.cli("app", "install", writeEcho(test.info().outputPath("echo")));
+  const list = (await (await fetch(`${cluster.url}/v1/changes/all`)).json()) as Schemas["AnyChangeList"];
+  const changes = [55, 6, 5, 4, 3, 2, 1].map((minutesAgo, position) => {
+    const index = 1001 + position;
+    const history = [{ ...list.changes[0]?.history[0], index, time_ms: Date.now() - minutesAgo * 60_000 }];
+    return { ...list.changes[0], id: index, kind: "upgrade", switch_index: index, history };
+  });
+  const members = [{ node: 1, name: "a", history: historyOf(60, 25) }];
+  await page.route("**/v1/changes/all", (route) => route.fulfill({ json: { ...list, changes } }));
+  await page.route("**/v1/activity/history*", (route) => route.fulfill({ json: { time_ms: Date.now(), members } }));
+  await recordCanvasText(page);
+  await open(page, cluster);
+  const chart = page.getByRole("img", { name: /Throughput.*Switch at 1,001.*Switch at 1,007/ });
+  await expect(chart).toBeVisible();
+  await checkPage(page, "activity-switches");
+
+  const labels = (await canvasText(chart)).filter(({ text }) => /switch|election|events/i.test(text));
+  labels.sort((a, b) => a.left - b.left);
+  expect(labels.filter(({ left }, position) => left < (labels[position - 1]?.right ?? 0))).toEqual([]);
+  expect(labels.map(({ text }) => text).join("|")).toMatch(/^Switch[^|]*\|Election[^|]*\|6 switches$/);
+  await expect(chart).toHaveAttribute("title", /\d Switch at 1,004$/m);
+
+  await page.setViewportSize({ width: 1920, height: 800 });
+  await expect.poll(async () => (await canvasText(chart)).map(({ text }) => text)).toContain("Election, term 2");
 });

@@ -5,10 +5,12 @@ import uPlot from "uplot";
 import { formatBytes, formatClock } from "../format";
 import { useTheme } from "../shell/theme";
 import type { Marker } from "./history";
+import { layOutLabels } from "./labels";
 
 /** The shortest period that a chart spans, so that its first points do not fill the whole width. */
 const SPAN_MIN_MS = 60_000;
-const MARKER_COLORS = { switch: "--good", revert: "--danger", election: "--warning" };
+const MARKER_COLORS = { switch: "--good", revert: "--danger", election: "--warning", mixed: "--text" };
+const LABEL_ROW_HEIGHT = 14;
 const BYTE_STEPS = Array.from({ length: 53 }, (_, power) => 2 ** power);
 const FONT = "Inter, system-ui, sans-serif";
 
@@ -33,43 +35,38 @@ function cssColor(variable: string): string {
   return getComputedStyle(document.documentElement).getPropertyValue(variable);
 }
 
-/** Draws a line at each marker, and its label in the first of three lanes that has space for it. */
+/** Draws a line at each marker, and a row of labels above the lines. */
 function drawMarkers(plot: uPlot, markers: Marker[]): void {
   const { ctx, bbox } = plot;
   const scale = devicePixelRatio;
-  const laneStarts = [Infinity, Infinity, Infinity];
+  const lineTop = bbox.top + LABEL_ROW_HEIGHT * scale;
   ctx.save();
+  ctx.translate(bbox.left, 0);
   ctx.font = `600 ${10.5 * scale}px ${FONT}`;
-  ctx.textAlign = "left";
+  ctx.textAlign = "center";
   ctx.textBaseline = "top";
   const startMs = plot.data[0][0] ?? Infinity;
   const visible = markers
     .filter(({ timeMs }) => timeMs >= startMs)
-    .map(({ timeMs, label, kind }) => ({ x: Math.round(plot.valToPos(timeMs, "x", true)), label, kind }))
-    .filter(({ x }) => x >= bbox.left && x <= bbox.left + bbox.width)
-    .map(({ x, label, kind }) => ({ x, label, color: cssColor(MARKER_COLORS[kind]) }));
-  for (const { x, color } of visible) {
-    ctx.strokeStyle = color;
+    .map((marker) => ({ ...marker, x: Math.round(plot.valToPos(marker.timeMs, "x", true)) - bbox.left }))
+    .filter(({ x }) => x >= 0 && x <= bbox.width);
+  for (const { x, kind } of visible) {
+    ctx.strokeStyle = cssColor(MARKER_COLORS[kind]);
     ctx.lineWidth = 1.25 * scale;
     ctx.setLineDash([4 * scale, 3 * scale]);
     ctx.beginPath();
-    ctx.moveTo(x, bbox.top);
+    ctx.moveTo(x, lineTop);
     ctx.lineTo(x, bbox.top + bbox.height);
     ctx.stroke();
   }
-  // The labels come after all lines, so that no line crosses a label. The newest marker has the first choice.
-  for (const { x, label, color } of visible.toReversed()) {
-    const width = ctx.measureText(label).width + 8 * scale;
-    const left = x + width > bbox.left + bbox.width ? x - width - scale : x + scale;
-    const lane = laneStarts.findIndex((start) => start >= left + width);
-    if (lane >= 0) {
-      laneStarts[lane] = left;
-      const top = bbox.top + lane * 14 * scale;
-      ctx.fillStyle = cssColor("--surface");
-      ctx.fillRect(left, top, width, 13 * scale);
-      ctx.fillStyle = color;
-      ctx.fillText(label, left + 4 * scale, top + scale);
-    }
+  const measure = (text: string): number => ctx.measureText(text).width + 8 * scale;
+  for (const { text, kind, left, right, firstX, lastX } of layOutLabels(visible, bbox.width, measure)) {
+    ctx.fillStyle = cssColor("--surface");
+    ctx.fillRect(left, bbox.top, right - left, lineTop - bbox.top);
+    ctx.fillStyle = cssColor(MARKER_COLORS[kind]);
+    ctx.fillText(text, (left + right) / 2, bbox.top + scale);
+    // The bar shows which lines share the label.
+    ctx.fillRect(firstX, lineTop, lastX - firstX, scale);
   }
   ctx.restore();
 }
@@ -153,7 +150,7 @@ export function TimeChart(props: TimeChartProps): ReactNode {
   const position = hovered ?? timesMs.length - 1;
   const hoveredMs = hovered === null ? undefined : timesMs[hovered];
   const startMs = timesMs[0] ?? Infinity;
-  const events = markers.filter(({ timeMs }) => timeMs >= startMs).map((marker) => marker.label);
+  const events = markers.filter(({ timeMs }) => timeMs >= startMs);
   return (
     <div className="chart">
       <div className="chart-legend">
@@ -165,7 +162,13 @@ export function TimeChart(props: TimeChartProps): ReactNode {
         ))}
         {hoveredMs !== undefined && <span className="chart-time">{formatClock(hoveredMs)}</span>}
       </div>
-      <div ref={container} role="img" aria-label={[label, ...events].join(". ")} style={{ height }} />
+      <div
+        ref={container}
+        role="img"
+        aria-label={[label, ...events.map((event) => event.label)].join(". ")}
+        title={events.map((event) => `${formatClock(event.timeMs)} ${event.label}`).join("\n") || undefined}
+        style={{ height }}
+      />
       {timesMs.length < 2 && <div className="chart-waiting">Collecting data…</div>}
     </div>
   );
