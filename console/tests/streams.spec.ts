@@ -200,3 +200,47 @@ test("a search covers all partitions within its limits", async ({ page, startClu
   await expect(button(page, "Offset 100,000")).toBeVisible();
   await expect(button(page, "Offset 100,001")).toHaveCount(0);
 });
+
+test("a search highlights why records match", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  await cluster.cli("topic", "create", "orders", "--partitions", "2");
+  const long = "lorem ipsum ".repeat(500);
+  const utf8 = (text: string) => Buffer.from(text).toString("latin1");
+  produce(cluster, "orders", [
+    `deep|${long}Needle${HTML}${long}`,
+    `${long}NEEDLE|in the key`,
+    `binary|\xff${long}\x01needle`,
+    `escaped|{"note":"${long}caf\\u00e9 n\\u0065edle"}`,
+    // The lowercase form of İ is longer, and each emoji has two code units.
+    utf8(`unicode|${"İ😀".repeat(200)}😀 needle ${"😀".repeat(200)}`),
+    "needle-1|needle-2",
+  ]);
+  produce(cluster, "orders", ["gone|"], "-p", "1", "-H", "other=1", "-H", `trace=${long}needle`);
+  produce(cluster, "orders", ["named|1"], "-p", "1", "-H", "x-needle=1");
+  await open(page, cluster, "/streams/topic/orders/search");
+  await page.getByLabel("Contains").fill("needle");
+  await button(page, "Search").click();
+  await expect(page.getByRole("group", { name: "Progress" })).toContainText("Complete8 matches");
+  const marks = page.locator("mark");
+  expect((await marks.allTextContents()).sort()).toEqual(["NEEDLE", "Needle", ...Array<string>(7).fill("needle")]);
+  const excerpts = (text: string) => page.getByRole("row").filter({ hasText: text }).locator(".record-excerpt");
+  await expect(excerpts("deep")).toHaveText(/^Value ….*Needle<img src=x.*…$/);
+  await expect(excerpts("in the key")).toHaveText(/^Key ….*NEEDLE$/);
+  await expect(excerpts("escaped")).toContainText("café needle");
+  await expect(excerpts("unicode")).toHaveText(/^Value …[İ😀]+ needle 😀+…$/u);
+  await expect(excerpts("needle-1")).toHaveText(["Key needle-1", "Value needle-2"]);
+  await expect(excerpts("Tombstone")).toHaveText(/^Header trace ….*needle$/);
+  await expect(excerpts("named")).toHaveText("Header name x-needle");
+  await page.setViewportSize({ width: 1100, height: 1200 });
+  for (const mark of await marks.all()) {
+    await expect(mark).toBeInViewport({ ratio: 0.99 });
+  }
+  await checkPage(page, "streams-excerpts");
+
+  await page.getByLabel("Search in").selectOption("Value");
+  await button(page, "Search").click();
+  await expect(excerpts("needle-1")).toHaveText(["Value needle-2"]);
+  await page.getByLabel("Contains").fill(HTML);
+  await button(page, "Search").click();
+  await expect(marks).toHaveText([HTML]);
+});

@@ -19,6 +19,8 @@ interface RecordTableProps<T> {
   isExpanded: (record: T) => boolean;
   onExpand: (record: T | undefined) => void;
   empty: ReactNode;
+  /** Returns content to show below the preview of a value. */
+  annotate?: (record: T) => ReactNode;
 }
 
 export function RecordTable<T extends Row>({
@@ -27,6 +29,7 @@ export function RecordTable<T extends Row>({
   isExpanded,
   onExpand,
   empty,
+  annotate,
 }: RecordTableProps<T>): ReactNode {
   const partition: Column<T> = { header: "Partition", kind: "number", cell: (record) => record.partition };
   const columns: Column<T>[] = [
@@ -59,7 +62,12 @@ export function RecordTable<T extends Row>({
     {
       header: "Value",
       kind: "wide",
-      cell: ({ value }) => <BytesPreview bytes={value} ifNull={<Badge tone="warning">Tombstone</Badge>} />,
+      cell: (record) => (
+        <>
+          <BytesPreview bytes={record.value} ifNull={<Badge tone="warning">Tombstone</Badge>} />
+          {annotate?.(record)}
+        </>
+      ),
     },
     { header: "Size", kind: "number", cell: ({ key, value }) => formatBytes(sizeOf(key) + sizeOf(value)) },
   ];

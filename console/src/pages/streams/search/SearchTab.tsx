@@ -2,11 +2,13 @@ import { Search, SearchX } from "lucide-react";
 import { useState, type ReactNode } from "react";
 import { Badge, Button, Card, Empty, ErrorNotice, Field } from "../../../components";
 import { formatBytes, formatCount, plural } from "../../../format";
+import { BytesPreview } from "../BytesView";
 import { RecordTable } from "../RecordTable";
 import { nounOf, type Source } from "../source";
 import { MATCHES_MAX, type Match } from "./scan";
 import { useSearch, type SearchState } from "./useSearch";
 
+const SHOWN_EXCERPTS_MAX = 4;
 const INCOMPLETE = { running: "Searching", ended: "Limit reached", cancelled: "Cancelled", failed: "Failed" };
 
 function describe({ scan }: SearchState, source: Source): string {
@@ -26,6 +28,30 @@ function describe({ scan }: SearchState, source: Source): string {
     .join(" ");
 }
 
+function Excerpts({ excerpts }: Pick<Match, "excerpts">): ReactNode {
+  const hidden = excerpts.length - SHOWN_EXCERPTS_MAX;
+  return (
+    <>
+      {excerpts.slice(0, SHOWN_EXCERPTS_MAX).map(({ label, name, before, match, after }, position) => (
+        <div key={position} className="record-excerpt">
+          <bdi className="muted">
+            {label} {name && <BytesPreview bytes={name} ifNull={null} />}
+          </bdi>
+          {name && " "}
+          <code>
+            {before}
+            <mark>{match}</mark>
+            {after}
+          </code>
+        </div>
+      ))}
+      {hidden > 0 && (
+        <div className="record-excerpt muted">{plural(hidden, "more match", "more matches")} in headers</div>
+      )}
+    </>
+  );
+}
+
 function Matches({ state: { scan, status } }: { state: SearchState }): ReactNode {
   const [expanded, setExpanded] = useState<Match>();
   const none = scan.earlierMatches > 0 ? "No more matches" : "No matches";
@@ -35,6 +61,7 @@ function Matches({ state: { scan, status } }: { state: SearchState }): ReactNode
       records={scan.matches.toSorted((a, b) => b.time_ms - a.time_ms)}
       isExpanded={(match) => match === expanded}
       onExpand={setExpanded}
+      annotate={({ excerpts }) => <Excerpts excerpts={excerpts} />}
       empty={
         <Empty
           icon={status === "running" ? Search : SearchX}

@@ -2,6 +2,7 @@
 
 import type { Schemas } from "../../../api/types";
 import { sizeOf, type Bytes } from "../bytes";
+import { findExcerpt, patternOf, type Excerpt } from "./excerpt";
 
 /** The limits of one pass. The user can continue with another. */
 const PASS = { records: 100_000, bytes: 64 << 20, pages: 1000 };
@@ -9,7 +10,15 @@ export const MATCHES_MAX = 100;
 const PAGE_RECORDS_MAX = 1000;
 
 type Row = Schemas["PartitionRecord"];
-export type Match = Row & { partition: number };
+
+interface Part {
+  label: "Key" | "Value" | "Header name" | "Header";
+  /** The name of the header, if this part is its value. */
+  name?: Bytes | null;
+  bytes: Bytes | null;
+}
+
+export type Match = Row & { partition: number; excerpts: (Part & Excerpt)[] };
 
 export interface Criteria {
   text: string;
@@ -44,11 +53,16 @@ export function newScan(partitions: number): Scan {
   return { cursors, partitions: 0, records: 0, bytes: 0, matches: [], earlierMatches: 0 };
 }
 
-function partsOf({ key, value, headers }: Row, within?: string): (Bytes | null)[] {
+function partsOf(record: Row, within?: string): Part[] {
+  const key: Part = { label: "Key", bytes: record.key };
+  const value: Part = { label: "Value", bytes: record.value };
   if (within === "key" || within === "value") {
     return [within === "key" ? key : value];
   }
-  const parts = headers.flatMap((header) => [header.name, header.value]);
+  const parts = record.headers.flatMap((header): Part[] => [
+    { label: "Header name", bytes: header.name },
+    { label: "Header", name: header.name, bytes: header.value },
+  ]);
   return within === "headers" ? parts : [key, value, ...parts];
 }
 
@@ -59,16 +73,10 @@ function textOf(bytes: Bytes): string {
     : new TextDecoder().decode(Uint8Array.from(atob(bytes.base64), (byte) => byte.charCodeAt(0)));
 }
 
-/** Also decodes the escapes with which JSON libraries write characters outside ASCII. */
-function contains(text: string, sought: string): boolean {
-  const decoded = text.replace(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)));
-  return [text, decoded].some((form) => form.toLowerCase().includes(sought));
-}
-
 /** Searches the first cursor's page backward, up to the limit of matches. */
 function advance(scan: Scan, cursor: Cursor, page: Schemas["RecordPage"], { text, within }: Criteria): Scan {
   const next = { ...scan, cursors: scan.cursors.slice(1), matches: [...scan.matches] };
-  const [{ partition }, sought] = [cursor, text.toLowerCase()];
+  const [{ partition }, pattern] = [cursor, patternOf(text)];
   let before = page.from;
   for (const record of page.records.toReversed()) {
     if (next.matches.length >= MATCHES_MAX) {
@@ -76,9 +84,13 @@ function advance(scan: Scan, cursor: Cursor, page: Schemas["RecordPage"], { text
       break;
     }
     next.records += 1;
-    next.bytes += partsOf(record).reduce((sum, part) => sum + sizeOf(part), 0);
-    if (partsOf(record, within).some((part) => part && contains(textOf(part), sought))) {
-      next.matches.push({ ...record, partition });
+    next.bytes += partsOf(record).reduce((sum, part) => sum + sizeOf(part.bytes), 0);
+    const excerpts = partsOf(record, within).flatMap((part) => {
+      const excerpt = part.bytes && findExcerpt(textOf(part.bytes), pattern);
+      return excerpt ? [{ ...part, ...excerpt }] : [];
+    });
+    if (excerpts.length > 0) {
+      next.matches.push({ ...record, partition, excerpts });
     }
   }
   next.partitions += cursor.before === undefined ? 1 : 0;
