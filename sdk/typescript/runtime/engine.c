@@ -17,3 +17,14 @@ JSValue engine_take_stack(JSContext *js) {
     js->error_back_trace = JS_UNDEFINED;
     return stack;
 }
+
+void engine_prepare_stack(JSContext *js) {
+    // The interrupted operation may have left objects in a state that the collector cannot traverse.
+    JS_SetGCThreshold(js->rt, SIZE_MAX);
+    for (JSStackFrame *frame = js->rt->current_stack_frame; frame; frame = frame->prev_frame) {
+        JSFunctionBytecode *code = JS_GetFunctionBytecode(frame->cur_func);
+        // A function records its position only when it calls something.
+        if (code && !frame->cur_pc)
+            frame->cur_pc = code->byte_code_buf + 1;
+    }
+}

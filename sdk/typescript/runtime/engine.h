@@ -8,3 +8,6 @@ JSValue engine_object_like(JSContext *js, JSValueConst model, JSValue *values);
 
 // Returns the stack at which the uncaught exception was thrown, even if the exception is not an Error.
 JSValue engine_take_stack(JSContext *js);
+
+// Allows a stack trace to be taken after the host has interrupted a call.
+void engine_prepare_stack(JSContext *js);

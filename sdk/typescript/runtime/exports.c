@@ -149,6 +149,12 @@ EXPORT("abi_version") int abi_version(void) {
 // The presence of this export selects the host's keyed generator. It is never called.
 EXPORT("seachange_keyed_random") void keyed_random(void) {}
 
+// The host calls this function after it has interrupted a call at the limit of its fuel or depth.
+EXPORT("seachange_trap_position") void trap_position(void) {
+    engine_prepare_stack(js);
+    trap_here("");
+}
+
 // The host calls this function first in every call.
 EXPORT("buffer") void *buffer(size_t length) {
     heap_restore();

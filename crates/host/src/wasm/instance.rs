@@ -15,6 +15,9 @@ use crate::guest_log::{Diagnostics, TrapDetails};
 
 /// The buffer size that the self-test requests from a guest.
 const SELF_TEST_BUFFER_BYTES: u32 = 1 << 10;
+/// The optional export that traps with the source position of an interrupted call, and its budget.
+const POSITION_EXPORT: &str = "seachange_trap_position";
+const POSITION_FUEL: i64 = 20_000_000;
 
 /// A running instance of a module. It must be discarded after a trap.
 pub(crate) struct Instance {
@@ -181,6 +184,10 @@ impl Instance {
             CallOutcome::Trapped(trap) => Some(TrapDetails {
                 reason: match (trap, &seen) {
                     (Trap::Guest, Some(seen)) => seen.reason.clone(),
+                    (Trap::Fuel | Trap::Depth, _) => match sandbox.position(self.functions.linked) {
+                        Some(position) => format!("{} {position}", describe(trap)),
+                        None => describe(trap),
+                    },
                     _ => describe(trap),
                 },
                 functions: module
@@ -333,6 +340,14 @@ impl Sandbox {
             Ok(left) if left < 0 => CallAbort::Trap(Trap::Fuel),
             Ok(_) => CallAbort::Trap(self.panic().map_or(Trap::Guest, Trap::Panic)),
         }
+    }
+
+    /// Asks an interrupted guest for its source position. The result is only logged, and the instance is then discarded.
+    #[cold]
+    fn position(&mut self, linked: wasmtime::Instance) -> Option<String> {
+        let report = linked.get_typed_func::<(), ()>(&mut self.store, POSITION_EXPORT).ok()?;
+        self.handles.budget.set(&mut self.store, Val::I64(POSITION_FUEL)).ok()?;
+        self.enter(&report, ()).err().and_then(|_| self.panic())
     }
 
     /// Returns the guest's panic message, if it recorded one.

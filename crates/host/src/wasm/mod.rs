@@ -47,7 +47,10 @@ fn policy() -> Policy {
     }
 }
 
-/// Instruments a module with the meter, or returns the reason that the module is rejected.
-pub(crate) fn instrument(module: &[u8]) -> Result<Vec<u8>, meter::Error> {
+/// Instruments a module with the meter, as a node does.
+///
+/// # Errors
+/// Returns the reason that the module is rejected.
+pub fn instrument(module: &[u8]) -> Result<Vec<u8>, meter::Error> {
     meter::instrument(module, &policy(), costs::IMPORTS, costs::EXPORTS).map(|instrumented| instrumented.bytes)
 }

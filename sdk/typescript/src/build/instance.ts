@@ -22,20 +22,20 @@ export function compile(bytes: Uint8Array): CompiledModule {
 export class Instance {
   /** The memory, which never grows. */
   readonly memory: Buffer;
-  readonly #exports: Record<string, unknown>;
+  protected readonly exports: Record<string, unknown>;
 
   constructor(module: CompiledModule, imports: object) {
-    this.#exports = new engine.Instance(module, { app_1: imports }).exports;
-    this.memory = Buffer.from((this.#exports["memory"] as { buffer: ArrayBuffer }).buffer);
+    this.exports = new engine.Instance(module, { app_1: imports }).exports;
+    this.memory = Buffer.from((this.exports["memory"] as { buffer: ArrayBuffer }).buffer);
   }
 
   /** Calls an export. Throws a `Trap` if it traps, after which the instance must not be called again. */
   call(name: string, ...parameters: number[]): number | bigint {
     try {
-      return (this.#exports[name] as (...parameters: number[]) => number | bigint)(...parameters);
+      return (this.exports[name] as (...parameters: number[]) => number | bigint)(...parameters);
     } catch (error) {
       if (!(error instanceof engine.RuntimeError || error instanceof RangeError)) throw error;
-      throw new Trap(this.#message(8) || `the calls are probably nested too deeply (${error.message})`);
+      throw new Trap(this.trapMessage() || `the calls are probably nested too deeply (${error.message})`);
     }
   }
 
@@ -54,8 +54,12 @@ export class Instance {
     return this.#message(0).split("\n").slice(0, -1);
   }
 
+  protected trapMessage(): string {
+    return this.#message(8);
+  }
+
   #message(offset: number): string {
-    const address = (this.#exports["app_1_messages"] as { value: number }).value + offset;
+    const address = (this.exports["app_1_messages"] as { value: number }).value + offset;
     return this.read(this.memory.readUInt32LE(address), this.memory.readUInt32LE(address + 4)).toString();
   }
 }

@@ -1,11 +1,12 @@
 // Runs a module against a Store. This is the host's side of docs/reference/wasm-abi.md.
 import { createHash } from "node:crypto";
 
-import { Instance, Trap, type CompiledModule } from "../build/instance.js";
+import { Trap, type CompiledModule } from "../build/instance.js";
 import type { Description } from "../guest/describe.js";
 import { Refusal } from "../refusal.js";
 import type { Json } from "../schema.js";
 import { scanIndex } from "./indexes.js";
+import { MeteredInstance } from "./meter.js";
 import { expiryOf, type Store } from "./store.js";
 import { fieldsOf, isRecord } from "./values.js";
 
@@ -13,8 +14,7 @@ import { fieldsOf, isRecord } from "./values.js";
 const ABSENT = -1;
 const KEY_BYTES_MAX = 1 << 10;
 const DOCUMENT_BYTES_MAX = 1 << 20;
-/** A host may return fewer rows than a scan requests. This small limit makes tests cover several pages. */
-const PAGE_ROWS_MAX = 7;
+const SCANNED_ROW_FUEL = 500;
 const EFFECTS_BYTES_MAX = 16 << 20;
 
 // The rules for calls are those of crates/machine/src/calls/model.
@@ -56,7 +56,7 @@ export class Guest {
   readonly #module: CompiledModule;
   readonly #app: Description;
   readonly #store: Store;
-  #instance: Instance;
+  #instance: MeteredInstance;
   #entry: Entry = { timeMs: 0, index: 0n };
   #canWrite = false;
   #queries = 0;
@@ -75,6 +75,7 @@ export class Guest {
     this.#seed = `${name} ${name === "query" ? this.#queries++ : entry.index}`;
     this.#effectBytes = 0;
     const instance = this.#instance;
+    instance.refuel();
     let output;
     try {
       const address = Number(instance.call("buffer", input.length));
@@ -92,7 +93,7 @@ export class Guest {
     throw new Refusal(code as string, reason as string, details as Record<string, Json>);
   }
 
-  #start(): Instance {
+  #start(): MeteredInstance {
     const bytes = (address: number, length: number) => this.#instance.read(address, length);
     const optional = (address: number, length: number) => (length === ABSENT ? null : bytes(address, length));
     const name = (address: number, length: number) => bytes(address, length).toString();
@@ -103,6 +104,7 @@ export class Guest {
       get: (table, tableLength, key, keyLength, out, capacity) => {
         const document = this.#store.get(this.#declared(name(table, tableLength)), bytes(key, keyLength));
         if (document && document.length <= capacity) this.#instance.memory.set(document, out);
+        this.#instance.spend(document?.length ?? 0);
         return BigInt(document?.length ?? -1);
       },
       put: (table, tableLength, key, keyLength, document, length) =>
@@ -111,7 +113,8 @@ export class Guest {
         this.#write(name(table, tableLength), bytes(key, keyLength), undefined),
       scan: (table, tableLength, start, startLength, end, endLength, limit, reverse, out, capacity) => {
         const rows = this.#scan(name(table, tableLength), bytes(start, startLength), optional(end, endLength));
-        const page = (reverse ? rows.reverse() : rows).slice(0, Math.min(limit, PAGE_ROWS_MAX));
+        const page = (reverse ? rows.reverse() : rows).slice(0, limit);
+        for (const row of page) this.#instance.spend(SCANNED_ROW_FUEL + row.key.length + row.document.length);
         return this.#writePage(
           page.map(({ key, document }) => Buffer.concat([...withLength(key), ...withLength(document)])),
           out,
@@ -124,7 +127,7 @@ export class Guest {
       index: () => this.#entry.index,
       random: () => this.#nextRandom().readBigUInt64LE(),
     };
-    return new Instance(this.#module, imports);
+    return new MeteredInstance(this.#module, imports);
   }
 
   #declared(table: string): string {

@@ -18,6 +18,7 @@ import type { Stream } from "../stream.js";
 import type { Table } from "../table.js";
 import { Guest, littleEndian, withLength, type CallRow } from "./guest.js";
 import { hasDuplicate } from "./indexes.js";
+import { instrument } from "./meter.js";
 import { expiryOf, Store } from "./store.js";
 import { bytesOf, decode, encode, fieldsOf } from "./values.js";
 
@@ -58,7 +59,7 @@ function build(project: string, entry: string): { module: CompiledModule; app: D
     const { module, description } = buildModule(project, entry);
     // This reports the same invalid declarations as a build.
     generateFiles(description);
-    builds.set(path, (known = { module: compile(module), app: description }));
+    builds.set(path, (known = { module: compile(instrument(module)), app: description }));
   }
   return known;
 }
@@ -77,7 +78,7 @@ function route(
 
 /**
  * Builds the application's module, and runs it against in-memory tables. The handlers therefore run in the same
- * interpreter as on a node, but without the limits on fuel and call depth.
+ * interpreter as on a node. Under `seachange app test`, they also have a node's limits on fuel and call depth.
  *
  * A method that runs a handler throws a `Refusal` or a `Trap` if the handler fails. The handler then has no effect.
  */

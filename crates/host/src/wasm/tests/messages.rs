@@ -60,3 +60,13 @@ fn trap_without_message_reports_engine_reason() {
         (CallOutcome::Trapped(Trap::Guest), "")
     );
 }
+
+#[test]
+fn position_is_logged_but_not_replicated() {
+    for (body, is_reported) in [("unreachable", true), ("", false)] {
+        let fields = format!(r#"{MESSAGES} (func (export "seachange_trap_position") {body})"#);
+        let (outcome, diagnostics) = run(&guest_with("(loop (br 0)) unreachable", &fields));
+        assert_eq!(outcome, CallOutcome::Trapped(Trap::Fuel));
+        assert_eq!(diagnostics.trap.unwrap().reason.contains("src/lib.rs:7"), is_reported);
+    }
+}

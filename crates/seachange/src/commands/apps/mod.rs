@@ -48,6 +48,9 @@ pub enum Command {
     Upgrade(install::UpgradeArguments),
     /// Run an application's unit tests, its migration from another version, or recorded commands; needs no cluster
     Test(test::TestArguments),
+    /// Copy a module from standard input to standard output with fuel metering, for the TypeScript test host
+    #[command(hide = true)]
+    Instrument,
     /// Show the progress of converting rows to the newest shape, and set its rate
     Convert(convert::ConvertArguments),
     /// List, retry or cancel the failed timers of an application
@@ -80,6 +83,7 @@ impl Command {
             Command::Install(arguments) => arguments.run(environment).await,
             Command::Upgrade(arguments) => arguments.run(environment).await,
             Command::Test(arguments) => arguments.run(&environment),
+            Command::Instrument => test::instrument(),
             Command::Convert(arguments) => arguments.run(environment).await,
             Command::Timers(command) => command.run(environment).await,
             Command::Remainders(arguments) => arguments.run(environment).await,

@@ -55,6 +55,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/testing/guest.ts",
     "src/testing/index.ts",
     "src/testing/indexes.ts",
+    "src/testing/meter.ts",
     "src/testing/store.ts",
     "src/testing/values.ts",
     "src/time.ts",

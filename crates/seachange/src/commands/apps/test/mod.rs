@@ -6,6 +6,7 @@ mod migration;
 mod round_trip;
 mod shrink;
 
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use environment::Environment;
@@ -93,4 +94,13 @@ impl TestArguments {
         }
         Ok(())
     }
+}
+
+pub(super) fn instrument() -> anyhow::Result<()> {
+    let mut module = Vec::new();
+    std::io::stdin()
+        .take(machine::limits::MODULE_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut module)?;
+    std::io::stdout().write_all(&host::instrument(&module)?)?;
+    Ok(std::io::stdout().flush()?)
 }
