@@ -1,5 +1,6 @@
 //! Calls to other systems. Every endpoint is a receiver on the loopback interface that the test has started.
 
+use std::io::{Read, Write};
 use std::sync::Arc;
 
 use client::wire::Verdict;
@@ -517,5 +518,29 @@ async fn pending_call_follows_a_reloaded_endpoint() {
     assert_eq!(
         ["receiver", "reciever"].map(|name| line.json(&["call", "pause", name])["warning"].is_string()),
         [false, true]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clean_stop_waits_for_an_attempt() {
+    let mut receiver = Receiver::start(|_, _| None).await;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    receiver.address = listener.local_addr().unwrap().to_string();
+    let (mut cluster, line) = receiver.cluster(1).await;
+    call(&line, "charge", json!({"at_most_once": true}));
+    let (mut connection, log) = (listener.accept().unwrap().0, cluster.nodes()[0].log_path());
+    connection.read_exact(&mut [0]).unwrap();
+    let respond = async {
+        until(&receiver.environment, "the stop", || {
+            std::fs::read_to_string(&log).unwrap().contains("stopping: ")
+        })
+        .await;
+        connection.write_all(&response(201, &[], b"")).unwrap();
+    };
+    assert!(tokio::join!(cluster.stop_node(0), respond).0.unwrap().success());
+    cluster.restart(0).await.unwrap();
+    assert_eq!(
+        result_of(&CommandLine::of(&cluster), "charge").await["response"]["status"],
+        201
     );
 }

@@ -532,3 +532,64 @@ async fn failed_copy_is_reported_and_cleaned_up() {
     }
     cluster.stop().await;
 }
+
+/// Returns a package whose command replies with a random number. Version 2 selects the keyed generator.
+fn lottery(version: u32) -> tempfile::TempDir {
+    let (directory, marker) = (
+        tempfile::tempdir().unwrap(),
+        if version == 2 {
+            "seachange_keyed_random"
+        } else {
+            "unused"
+        },
+    );
+    let text = format!(
+        r#"(module (import "app_1" "random" (func $random (result i64))) (memory (export "memory") 1)
+            (func (export "{marker}"))
+            (func (export "abi_version") (result i32) (i32.const 1))
+            (func (export "buffer") (param i32) (result i32) (i32.const 64))
+            (func (export "apply") (export "query") (export "migrate") (param i32 i32) (result i64)
+              (i64.store (i32.const 1)
+                (i64.or (i64.and (call $random) (i64.const 0x0707070707070707)) (i64.const 0x3030303030303031)))
+              (i64.const 9)))"#
+    );
+    let manifest =
+        format!("application = 'lottery'\nversion = {version}\nmodule = 'm.wasm'\ncommands = [{{ name = 'draw' }}]");
+    std::fs::write(directory.path().join("m.wasm"), wat::parse_str(text).unwrap()).unwrap();
+    std::fs::write(directory.path().join("manifest.toml"), manifest).unwrap();
+    directory
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuilt_module_is_compared_with_equal_numbers() {
+    let ((cluster, _), packages) = (cluster(1).await, [1, 2].map(lottery));
+    let (line, [old, new]) = (
+        CommandLine::of(&cluster),
+        packages.each_ref().map(|it| it.path().to_str().unwrap()),
+    );
+    line.ok(&["app", "install", old]);
+    let draw = || line.json(&["send", "lottery", "draw", "null"])["index"].to_string();
+    let first = draw();
+    std::thread::scope(|scope| {
+        let rehearsal =
+            scope.spawn(|| line.ok(&["app", "upgrade", "lottery", new, "--rehearse", "3", "--only-rehearse"]));
+        while !rehearsal.is_finished() {
+            draw();
+        }
+    });
+    let found = objects(&line.ok(&[
+        "replay",
+        "--from",
+        cluster.nodes()[0].http(),
+        "--at-index",
+        &first,
+        "--use",
+        new,
+        "--json",
+    ]));
+    let compared = of(&found, "compared")[0];
+    assert!(
+        compared["commands"].as_u64() >= Some(3) && compared["answers_different"] == 0,
+        "{compared}"
+    );
+}

@@ -85,3 +85,27 @@ async fn later_pages_omit_later_writes() {
         assert!(output.status.success() && text.contains("k9999") && !text.contains(&format!("late-{key}")));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn view_outlives_a_cutover() {
+    let ((source, environment), (target, _)) = tokio::join!(cluster(1), cluster(1));
+    let (old, new, from) = (
+        CommandLine::of(&source),
+        CommandLine::of(&target),
+        source.nodes()[0].http(),
+    );
+    old.install("ledger-1");
+    new.install("ledger-1");
+    old.ok(&["send", "ledger", "open", r#"{"id":"a","owner":"A","balance":1}"#]);
+    let admin = admin_at(&source.addresses(), &environment).unwrap();
+    let view = admin.open_view("ledger", Consistency::default()).await.unwrap();
+    new.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    new.ok(&["migrate", "switch", "--from", from]);
+    new.ok(&["send", "ledger", "open", r#"{"id":"b","owner":"B","balance":1}"#]);
+    let page = admin
+        .in_view(&view)
+        .scan_rows("ledger", "accounts", &RowsParameters::default())
+        .await
+        .unwrap();
+    assert_eq!((page.index, page.rows.len()), (view.index, 1));
+}

@@ -4,6 +4,8 @@ use serde_json::{Value, json};
 
 use super::{ADMIN, Secured, request};
 use crate::binary::cluster;
+use crate::binary::{app, program};
+use crate::wait;
 
 const HISTORY: &str = "/v1/activity/history";
 
@@ -61,6 +63,14 @@ async fn commands_are_recorded_by_outcome() {
         node.admin("POST", &format!("/v1/apps/ledger/{step}"), &Value::Null)
             .await;
     }
-    let purged: Value = node.send(ADMIN, request("GET", path, "")).await.json().unwrap();
-    assert_eq!(purged["lines"][0], Value::Null);
+    let mut install = std::process::Command::new(program());
+    install
+        .args(["app", "install", "--at", node.cluster.nodes()[0].http()])
+        .arg(app("ledger-1"))
+        .env("SEACHANGE_TOKEN", node.tokens[ADMIN].trim());
+    wait::until(&environment::real::environment(), "the end of the purge", || {
+        install.output().unwrap().status.success()
+    })
+    .await;
+    assert_eq!(node.get(path).await["lines"], json!([]));
 }
