@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use client::wire::{KafkaMigrationRequest, KafkaSwitchRequest, Stage};
+use client::wire::{KafkaMigrationRequest, KafkaSwitchRequest};
 use futures::future::try_join;
 use kafka::fetched::committed_records;
 use kafka::messages::{
@@ -41,10 +41,6 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
     request.exclude = ["ledger.*", "bench.*", machine::AUDIT_STREAM].map(str::to_owned).into();
     let plan = async { Ok(context.retry(|| target.plan_kafka_migration(&request)).await.change) };
     let (id, ()) = try_join(plan, super::run(context)).await?;
-    // Offsets are also copied periodically, so the switch must follow this commit at once.
-    while context.retry(|| target.migration_status(id)).await.stage != Stage::Ready {
-        context.pause().await;
-    }
     context.retry(|| commit_last_offset(context, &request.from)).await;
     let switch = KafkaSwitchRequest::default();
     let topics = context
@@ -80,11 +76,16 @@ async fn connect_to_leader(context: &Context, brokers: &[String]) -> anyhow::Res
     Ok((Connection::to(context, &leader.endpoint).await?, metadata))
 }
 
+/// Commits an offset that only the switch copies, because earlier copies are limited to the end of the partition.
 async fn commit_last_offset(context: &Context, brokers: &[String]) -> anyhow::Result<()> {
+    let commit = Commit {
+        offset: 1 << 40,
+        ..Commit::default()
+    };
     let request = OffsetCommit {
         group: "last".to_owned(),
         generation: -1,
-        topics: vec![(super::TOPIC.to_owned(), vec![Commit::default()])],
+        topics: vec![(super::TOPIC.to_owned(), vec![commit])],
         ..OffsetCommit::default()
     };
     let response = connect_to_leader(context, brokers).await?.0.call(&request).await?;
