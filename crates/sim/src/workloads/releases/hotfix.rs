@@ -1,5 +1,5 @@
-//! Version 2 moves one table and converts another through a chain, and is reverted. Version 3 is a hotfix with the
-//! old layout. Version 4 must run the move again, although its `since` is below the active version.
+//! Version 2 renames one table, splits one and converts one through a chain, and is reverted. Version 3 is a hotfix with
+//! the old layout. Version 4 must run the moves again, although their `since` is below the active version.
 
 use client::Client;
 use host::NativeApplication;
@@ -44,10 +44,11 @@ fn has_old_layout(version: u32) -> bool {
 
 fn manifest(version: u32) -> String {
     let layout = if has_old_layout(version) {
-        "tables = [{ name = 'old' }, { name = 'chained' }, { name = 'model' }]"
+        "tables = [{ name = 'old' }, { name = 'whole' }, { name = 'chained' }, { name = 'model' }]"
     } else {
-        "tables = [{ name = 'new' }, { name = 'chained', shape = 3, chain = [1, 2] }, { name = 'model' }]
-        moves = [{ from = 'old', to = 'new', since = 2 }]"
+        "tables = [{ name = 'new' }, { name = 'whole' }, { name = 'part' },
+            { name = 'chained', shape = 3, chain = [1, 2] }, { name = 'model' }]
+        moves = [{ from = 'old', to = 'new', since = 2 }, { from = 'whole', to = 'part', fields = ['count'], since = 2 }]"
     };
     format!("commands = [{{ name = 'write' }}]\n{layout}")
 }
@@ -59,9 +60,9 @@ struct Counters {
 impl sdk::Application for Counters {
     fn apply(&self, context: &mut sdk::Context<'_>, _: Command<'_>) -> Result<Reply, Refusal> {
         let places = if has_old_layout(self.version) {
-            [("old", "count"), ("chained", "count1")]
+            [("old", "count"), ("whole", "count"), ("chained", "count1")]
         } else {
-            [("new", "count"), ("chained", "count3")]
+            [("new", "count"), ("part", "count"), ("chained", "count3")]
         };
         let expected = context.table::<u64>("model").get("count")?;
         let count = expected.unwrap_or(0) + 1;
