@@ -83,7 +83,12 @@ async fn displaced_warning(api: &Api, name: &str) -> Result<Option<String>, ApiE
         .iter()
         .filter(|it| it.purpose == machine::remainders::Purpose::Displaced);
     let count: u64 = displaced.map(|it| it.totals.records).sum();
-    Ok((count > 0).then(|| format!("the revert does not restore the values that later writes have displaced ({count}): `seachange app remainders {name}` lists them")))
+    Ok((count > 0).then(|| {
+        format!(
+            "the revert does not restore the values that later writes have displaced ({count}): `seachange app \
+             remainders {name}` lists them"
+        )
+    }))
 }
 
 /// Returns a warning if the version that a revert restores cannot receive the results of existing calls.

@@ -123,8 +123,8 @@ fn open_move_warnings(catalog: &Catalog, next: Level) -> Vec<String> {
             format!("To prevent that, run `seachange change abort {id}`, and upgrade again at level {next}")
         };
         Some(format!(
-            "the open move of change {id} ({application}: {tables}) keeps the behavior of level {level}, so it can drop \
-             rows without approval, and its revert can lose values. {remedy}"
+            "the open move of change {id} ({application}: {tables}) keeps the behavior of level {level}, so it can \
+             drop rows without approval, and its revert can lose values. {remedy}"
         ))
     };
     catalog.applications.keys().filter_map(describe).collect()

@@ -228,8 +228,8 @@ pub(super) async fn put_one(
         None => DocumentHow::Replace,
         Some(tags) if tags == ["*"] => DocumentHow::Create,
         Some(_) => {
-            let detail = "this route supports only `*` in If-None-Match, which writes the document if it does not exist; the \
-                 request had no effect";
+            let detail = "this route supports only `*` in If-None-Match, which writes the document if it does not \
+                          exist; the request had no effect";
             return Err(ApiError::malformed(detail));
         }
     };
@@ -378,8 +378,8 @@ async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiErro
     let request = api.buffer_up_to(request, bytes_max, "a document").await?;
     serde_json::from_slice(&request.body).map_err(|error| {
         ApiError::malformed(format!(
-            "the document is not valid JSON: {error}; the request had no effect: send a file with its own \
-                 content type, and plain text as application/octet-stream"
+            "the document is not valid JSON: {error}; the request had no effect: send a file with its own content \
+             type, and plain text as application/octet-stream"
         ))
     })
 }
@@ -401,7 +401,7 @@ fn entity_tags(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<
                 None => {
                     let detail = format!(
                         "{name} contains {entity_tag:?}, which is not a valid ETag: include the quotes, or use `*`; \
-                             the request had no effect"
+                         the request had no effect"
                     );
                     return Err(ApiError::malformed(detail));
                 }

@@ -78,13 +78,13 @@ pub(crate) async fn revoke(
         (None, None, Some(identity)) => from_identity(identity)?,
         _ => {
             let message = "specify exactly one of {\"certificate\": a certificate in PEM} or {\"member\": a removed \
-                 member}; nothing was done";
+                           member}; nothing was done";
             return Err(ApiError::malformed(message));
         }
     };
     if may_lock_out(&request, presented.as_deref(), &certificate) {
         let reason = "this request may depend on that certificate, so revoking it could leave the cluster without an \
-             administrator: connect directly to a node with a token or another certificate, and try again";
+                      administrator: connect directly to a node with a token or another certificate, and try again";
         return Err(from_rejection("last_administrator", reason));
     }
     let change = CredentialChange::RevokeCertificate {
@@ -145,8 +145,8 @@ fn of_removed_member(catalog: &Catalog, member: &str) -> Result<CertificateId, A
     let found = removed.rfind(|former| former.member == member || former.node.to_string() == member);
     found.map(|former| former.certificate.clone()).ok_or_else(|| {
         let detail = format!(
-            "the cluster has no certificate of a removed member {member:?}: remove the member first (seachange members \
-             remove), or specify the certificate's file; nothing was done"
+            "the cluster has no certificate of a removed member {member:?}: remove the member first (seachange \
+             members remove), or specify the certificate's file; nothing was done"
         );
         ApiError::new(Code::ChangeRefused, detail)
     })

@@ -63,8 +63,8 @@ pub(crate) async fn set(
     {
         let level = Feature::CollectionGrants.level();
         let detail = format!(
-            "the grant `{grant}` requires level {level}, so the request had no effect. Run `seachange level \
-                 raise` first"
+            "the grant `{grant}` requires level {level}, so the request had no effect. Run `seachange level raise` \
+             first"
         );
         return Err(ApiError::new(Code::ChangeRefused, detail));
     }

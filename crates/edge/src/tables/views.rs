@@ -149,7 +149,8 @@ pub(crate) async fn enter(api: &mut Api, request: Request) -> Result<ControlFlow
     }
     api.view = api.cluster.views().and_then(|views| views.find(id)).map(Arc::new);
     if api.view.is_none() && request.method() != Method::DELETE {
-        let detail = "the read view is closed: it was idle or retained too much disk space, or its node has stopped serving. Start again with a new view";
+        let detail = "the read view is closed: it was idle or retained too much disk space, or its node has stopped \
+                      serving. Start again with a new view";
         return Err(ApiError::malformed(detail).with_reason("view_closed"));
     }
     Ok(ControlFlow::Continue(request))

@@ -99,8 +99,8 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         }
         Step::Revert => Err(refused(
             "step_refused",
-            "a migration from Kafka cannot be reverted, because it never writes to its source. You can point the clients \
- at the source again, but it lacks the records and offsets that were written here since the switch",
+            "a migration from Kafka cannot be reverted, because it never writes to its source. You can point the \
+             clients at the source again, but it lacks the records and offsets that were written here since the switch",
         )),
         Step::Switch | Step::Approve | Step::Confirm => Err(refused(
             "step_refused",

@@ -153,7 +153,8 @@ pub enum ReadError {
     UnknownTable { application: String, table: String },
     /// Neither the active version nor the revert target has the expected layout.
     #[error(
-        "the layout that {name:?} has in version {version} is not available, because version {active} is active and has another one: update the client to version {active}"
+        "the layout that {name:?} has in version {version} is not available, because version {active} is active and \
+         has another one: update the client to version {active}"
     )]
     LayoutUnavailable {
         name: String,

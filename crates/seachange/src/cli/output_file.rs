@@ -12,7 +12,8 @@ use super::output;
 const FRAME_BYTES: usize = 1 << 20;
 
 /// The extensions of formats that a reader would expect instead of the one that is written.
-const FORMATS: &str = "7z arrow avro br bson bz2 csv db duckdb feather gzip json jsonl lz4 ndjson ods orc parquet pq sql sqlite tar tgz toml tsv xls xlsx xml xz yaml yml zip zstd";
+const FORMATS: &str = "7z arrow avro br bson bz2 csv db duckdb feather gzip json jsonl lz4 ndjson ods orc parquet pq \
+                       sql sqlite tar tgz toml tsv xls xlsx xml xz yaml yml zip zstd";
 
 fn last_extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().to_lowercase()

@@ -124,7 +124,8 @@ pub enum Command {
     /// Recover a cluster from a surviving member after a permanent loss of quorum
     #[command(
         subcommand,
-        after_help = "Example:\n  seachange recover collect --data ./a > a.json\n  seachange recover plan a.json --destroyed b --destroyed c > plan.json\n  seachange recover apply plan.json --data ./a"
+        after_help = "Example:\n  seachange recover collect --data ./a > a.json\n  seachange recover plan a.json \
+                      --destroyed b --destroyed c > plan.json\n  seachange recover apply plan.json --data ./a"
     )]
     Recover(recover::Command),
     /// Check the integrity of all data on a node's disk
@@ -340,8 +341,8 @@ pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Ex
     if requires_tls && arguments.credentials.authorities.is_none() {
         let cli_error = CliError::usage(
             "an address begins with https://, but no trusted certificate authority is specified; nothing was sent",
-            "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, \
-                 such as /etc/ssl/certs/ca-certificates.crt.",
+            "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, such as \
+             /etc/ssl/certs/ca-certificates.crt.",
         );
         output::error(&cli_error.into(), options.json);
         return Err(Exit::Usage);

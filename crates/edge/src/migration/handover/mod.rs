@@ -206,8 +206,8 @@ async fn require_destroyed(api: &Api, named: &[String]) -> Result<(), ApiError> 
     let detail = if let Some(address) = find_reachable_node(api, &others).await {
         format!(
             "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
-             would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, or set \
-             `force`; the request had no effect"
+             would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, or \
+             set `force`; the request had no effect"
         )
     } else if let Some(other) = others.keys().find(|other| !named.contains(other)) {
         let other = other.name();

@@ -106,8 +106,8 @@ fn unreported(dry_run: &TakeoverDryRun, counts: &[RemainderCounts], level: Level
         let name = format!("{table}:remainders");
         if !is_reported(dry_run, &[Finding::REMAINDERS], &name) {
             let message = format!(
-                "displaced values of table {table} stay behind, because the destination is at level {level} (remainders: \
-                 {count})"
+                "displaced values of table {table} stay behind, because the destination is at level {level} \
+                 (remainders: {count})"
             );
             warnings.push(warning(Finding::REMAINDERS, name, message));
         }

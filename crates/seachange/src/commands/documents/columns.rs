@@ -151,10 +151,19 @@ impl Layout {
             .zip(self.header())
             .find(|((name, _), title)| !self.is_plain && name != title);
         let notes = [
-renamed.map(|(_, title)| format!("titles such as {title:?} preserve types for an import. For other tools, add --plain")),
-(!self.protected.is_empty()).then(|| format!("text that a spreadsheet would run as a formula has an added apostrophe, and control characters are escaped, in {:?}", Vec::from_iter(&self.protected))),
-(self.is_plain && self.positions.contains_key(DOCUMENT)).then(|| format!("documents that do not fit the columns are in {DOCUMENT}, as JSON")),
-];
+            renamed.map(|(_, title)| {
+                format!("titles such as {title:?} preserve types for an import. For other tools, add --plain")
+            }),
+            (!self.protected.is_empty()).then(|| {
+                format!(
+                    "text that a spreadsheet would run as a formula has an added apostrophe, and control characters \
+                     are escaped, in {:?}",
+                    Vec::from_iter(&self.protected)
+                )
+            }),
+            (self.is_plain && self.positions.contains_key(DOCUMENT))
+                .then(|| format!("documents that do not fit the columns are in {DOCUMENT}, as JSON")),
+        ];
         notes.into_iter().flatten().collect()
     }
 

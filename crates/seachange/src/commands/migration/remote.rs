@@ -178,7 +178,9 @@ impl Remote {
             && let Some(cli_error) = error.downcast_mut::<CliError>()
             && [Code::Unauthenticated.name(), Code::PermissionDenied.name()].contains(&cli_error.code)
         {
-            cli_error.remedy = "The token for --at is not sent to the other cluster. Pass a token for that cluster with --from-token-file.".to_owned();
+            cli_error.remedy = "The token for --at is not sent to the other cluster. Pass a token for that cluster \
+                                with --from-token-file."
+                .to_owned();
         }
         error
     }

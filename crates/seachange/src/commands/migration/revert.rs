@@ -51,12 +51,11 @@ pub struct FinalizeArguments {
 /// Flags of `migrate reopen`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-\
 Example:
   seachange migrate reopen --destroyed 5a1b5c0742b2b1ad --at source:7070
 
-The other cluster must be permanently down. Writes that it had not yet replicated back are lost, and so are any that it acknowledges
-later. If it is still running, use `seachange migrate revert`, which loses nothing.")]
+The other cluster must be permanently down. Writes that it had not yet replicated back are lost, and so are any that
+it acknowledges later. If it is still running, use `seachange migrate revert`, which loses nothing.")]
 pub struct ReopenArguments {
     /// Id of the other cluster, as confirmation that it is destroyed; can be repeated
     #[arg(long, value_name = "CLUSTER", value_parser = cluster_id)]
@@ -71,12 +70,11 @@ pub struct ReopenArguments {
 /// Flags of `migrate forget`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-\
 Example:
   seachange migrate forget 5a1b5c0742b2b1ad --at source:7070
 
-The cluster in --at stops recording changes for the other cluster, stops expecting a cutover to it, and stops checking whether
-it accepts writes.")]
+The cluster in --at stops recording changes for the other cluster, stops expecting a cutover to it, and stops checking
+whether it accepts writes.")]
 pub struct ForgetArguments {
     /// Id of the other cluster
     #[arg(value_name = "CLUSTER", value_parser = cluster_id)]
@@ -135,7 +133,8 @@ impl RevertArguments {
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         if super::kafka::switched(&admin).await?.is_some() && !super::kafka::has_open_takeover(&admin).await? {
-            let remedy = "You can point the clients at the source again, but it lacks the records and offsets that were written here since the switch.";
+            let remedy = "You can point the clients at the source again, but it lacks the records and offsets that \
+                          were written here since the switch.";
             return Err(CliError::failed("a migration from Kafka cannot be reverted", remedy).into());
         }
         let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
@@ -378,8 +377,8 @@ impl ReopenArguments {
             .is_ok_and(|all| all.settings.iter().any(|it| it.name == pause && it.value == Some(1)))
         {
             output::progress(format!(
-                "note: new idempotency keys are rejected, because the lost cluster may have applied them. \
-                 When no client retries an earlier request any more, run `seachange settings set {pause} 0`"
+                "note: new idempotency keys are rejected, because the lost cluster may have applied them. When no \
+                 client retries an earlier request any more, run `seachange settings set {pause} 0`"
             ));
         }
         let text = format!(

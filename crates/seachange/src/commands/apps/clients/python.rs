@@ -35,9 +35,11 @@ pub fn write(model: &Model) -> String {
         ));
     }
     out.push_str(&format!(
-        "    def row(self, table: str, key: str) -> Any:\n        \"\"\"Returns the document with this key, or None if it does not exist.\"\"\"\n        \
-         return self._row({}, table, key, {})\n",
-        quoted(&model.application), model.version ));
+        "    def row(self, table: str, key: str) -> Any:\n        \"\"\"Returns the document with this key, or None \
+         if it does not exist.\"\"\"\n        return self._row({}, table, key, {})\n",
+        quoted(&model.application),
+        model.version
+    ));
     out
 }
 

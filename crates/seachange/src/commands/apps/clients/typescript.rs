@@ -53,9 +53,11 @@ pub fn write(model: &Model) -> String {
         ));
     }
     out.push_str(&format!(
-        "  /** Returns the document with this key, or undefined if it does not exist. */\n  row(table: string, key: string): Promise<unknown> {{\n    \
-         return this.document({}, table, key, {});\n  }}\n}}\n",
-        quoted(&model.application), model.version ));
+        "  /** Returns the document with this key, or undefined if it does not exist. */\n  row(table: string, key: \
+         string): Promise<unknown> {{\n    return this.document({}, table, key, {});\n  }}\n}}\n",
+        quoted(&model.application),
+        model.version
+    ));
     out
 }
 
@@ -76,11 +78,13 @@ fn method(model: &Model, command: &Command, name: &str) -> String {
         String::new()
     } else {
         format!(
-            "  {name}(payload: WithBigInts<{payload}>): Promise<unknown>;\n  {name}(payload: {payload}): Promise<unknown>;\n"
+            "  {name}(payload: WithBigInts<{payload}>): Promise<unknown>;\n  {name}(payload: {payload}): \
+             Promise<unknown>;\n"
         )
     };
     format!(
-        "{overloads}  {name}(payload: {payload}): Promise<unknown> {{\n    return this.command({}, {}, {}, payload);\n  }}\n\n",
+        "{overloads}  {name}(payload: {payload}): Promise<unknown> {{\n    return this.command({}, {}, {}, \
+         payload);\n  }}\n\n",
         quoted(&model.application),
         quoted(&command.name),
         command.version

@@ -186,7 +186,17 @@ impl Column {
                 types.join(" and ")
             )
         });
-        let unnamed = self.seen.values().next().filter(|_| self.title.is_empty() && !self.is_exempt).map(|(_, first)| format!("a column has no name, so its cells are stored as {field:?}, such as {first}. To omit it, add --type {field}=skip"));
+        let unnamed = self
+            .seen
+            .values()
+            .next()
+            .filter(|_| self.title.is_empty() && !self.is_exempt)
+            .map(|(_, first)| {
+                format!(
+                    "a column has no name, so its cells are stored as {field:?}, such as {first}. To omit it, add \
+                     --type {field}=skip"
+                )
+            });
         mixed.into_iter().chain(unnamed)
     }
 }

@@ -349,7 +349,16 @@ impl Payloads {
             Reading::Lines(_) if self.may_be_array && self.count == 1 => vec![array.to_owned()],
             Reading::Lines(_) if self.is_unexpected_text => vec![text.to_owned()],
             Reading::Lines(_) if self.may_be_table => vec![table.to_owned()],
-            Reading::Lines(_) | Reading::Values(_) => Vec::from_iter(self.line_kinds.and_then(|[object, other]| object.and(other)).map(|line| format!("line {line} is not JSON, unlike other lines, and is sent as it is. If that is intended, add --format lines"))),
+            Reading::Lines(_) | Reading::Values(_) => Vec::from_iter(
+                self.line_kinds
+                    .and_then(|[object, other]| object.and(other))
+                    .map(|line| {
+                        format!(
+                            "line {line} is not JSON, unlike other lines, and is sent as it is. If that is intended, \
+                             add --format lines"
+                        )
+                    }),
+            ),
         }
     }
 }

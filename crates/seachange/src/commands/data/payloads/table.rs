@@ -68,7 +68,14 @@ impl Table {
         let numeric = titles
             .iter()
             .find(|it| !is_export && expected.header_line.is_none() && DecimalMark::Point.parse(it).is_some());
-        let missing_header = numeric.map(|title| format!("line {} is read as the header, although {} looks like data. Add a header, or confirm this one with --header-line", layout.line, excerpt(title)));
+        let missing_header = numeric.map(|title| {
+            format!(
+                "line {} is read as the header, although {} looks like data. Add a header, or confirm this one with \
+                 --header-line",
+                layout.line,
+                excerpt(title)
+            )
+        });
         let columns: Vec<_> = titles
             .into_iter()
             .zip(fields)
@@ -140,7 +147,14 @@ impl Table {
             &warnings.dropped_cell,
             &warnings.ambiguous_number,
             &warnings.violation,
-            &warnings.totals, &warnings.joined_rows, &self.rows.stray_quote().map(|line| format!("a cell on line {line} continues after its quotation marks, which are removed. To keep them, quote the whole cell and write them twice")),
+            &warnings.totals,
+            &warnings.joined_rows,
+            &self.rows.stray_quote().map(|line| {
+                format!(
+                    "a cell on line {line} continues after its quotation marks, which are removed. To keep them, \
+                     quote the whole cell and write them twice"
+                )
+            }),
         ];
         all.into_iter()
             .flatten()
@@ -166,7 +180,8 @@ impl Table {
             };
             if has_omitted && self.row_numbers == RowNumbers::Absent {
                 self.warnings.dropped_cell = Some(format!(
-                    "the rows before line {position} lack the unnamed first column, which counted them until then. To store all of it, repeat the import with --type {}=mixed",
+                    "the rows before line {position} lack the unnamed first column, which counted them until then. To \
+                     store all of it, repeat the import with --type {}=mixed",
                     self.columns[0].field
                 ));
             }
@@ -225,7 +240,12 @@ impl Table {
             }
             // After a filter or a sort, pandas writes the earlier numbers of the rows.
             if at == 0 && is_unnamed && self.is_closed && !column.is_exempt && cell.parse::<u32>().is_ok() {
-                self.warnings.dropped_cell.get_or_insert_with(|| format!("the first column has no name, and no further field is allowed, so {cell} on line {line} is ignored as a row number"));
+                self.warnings.dropped_cell.get_or_insert_with(|| {
+                    format!(
+                        "the first column has no name, and no further field is allowed, so {cell} on line {line} is \
+                         ignored as a row number"
+                    )
+                });
                 continue;
             }
             let mut read = if !column.is_json {
@@ -425,8 +445,8 @@ mod tests {
 
     #[test]
     fn row_with_an_invalid_cell_has_no_payload() {
-        let text = "sep=;\nReport;;;\nID;Balance;Kind;Tags\na;1.200;;\n;;;\n\nb;n/a;;\nc;-1;;\nd;;;\ne;1;coin;\nf;1;;[1]\n\
-                    ID;Balance;Kind;Tags\ng;1.234.567;;\nh;2,5;;\n";
+        let text = "sep=;\nReport;;;\nID;Balance;Kind;Tags\na;1.200;;\n;;;\n\nb;n/a;;\nc;-1;;\nd;;;\ne;1;coin;\nf;1;;\
+                    [1]\nID;Balance;Kind;Tags\ng;1.234.567;;\nh;2,5;;\n";
         let rows = read_as(text.as_bytes(), &accounts()).unwrap().1;
         expect![[r#"
             1 ! it is above the header
