@@ -317,5 +317,8 @@ pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSettin
         Some(value) => drop(catalog.cluster.settings.insert(*setting, *value)),
         None => drop(catalog.cluster.settings.remove(setting)),
     }
+    if (*setting, *value) == (crate::Setting::IdempotencyKeysPaused, Some(0)) {
+        catalog.key_pauses.clear();
+    }
     Decision::Done { index }
 }

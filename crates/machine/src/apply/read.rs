@@ -103,10 +103,7 @@ impl Machine {
         let record = self
             .find_key(*id, state)
             .map_err(|error| ReadError::Unavailable(error.to_string()))?;
-        match self
-            .key_obstacle(&|it| it == crate::DOCUMENTS)
-            .filter(|_| record.is_none())
-        {
+        match self.key_obstacle(Some(crate::DOCUMENTS)).filter(|_| record.is_none()) {
             Some(obstacle) => Err(ReadError::Failed(obstacle.into())),
             None => Ok(ReadValue::Document(record.map(|_| bytes::Bytes::new()))),
         }

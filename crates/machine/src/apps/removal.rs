@@ -158,6 +158,7 @@ impl Machine {
         catalog.steps.remove(name);
         catalog.discards.remove(name);
         catalog.feeds.remove(name);
+        catalog.key_pauses.remove(name);
         // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
     }

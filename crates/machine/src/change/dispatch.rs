@@ -68,7 +68,7 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
                 members::perform_step(catalog, index, request.change, request.step)
             }
             Subject::Migration(_) => migration::kafka_import::check_finalization(catalog, request)
-                .and_then(|()| migration::perform_step(catalog, request.change, request.step)),
+                .and_then(|()| migration::perform_step(catalog, time, request.change, request.step)),
             Subject::Takeover(_) => takeover::perform_step(catalog, request.change, request.step),
             Subject::Security(_) => tls::perform_step(catalog, index, request.change, request.step),
             // The Raft configuration is already changing, and that must run to completion.

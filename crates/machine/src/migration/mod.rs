@@ -77,7 +77,12 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
 }
 
 /// Performs a step of a running migration.
-pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<ChangeEventKind, Decision> {
+pub(super) fn perform_step(
+    catalog: &mut Catalog,
+    time: TimeMs,
+    id: ChangeId,
+    step: Step,
+) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Abort => {
             let cluster = catalog.migration_mut(id).map(|migration| migration.plan.cluster);
@@ -85,8 +90,8 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
                 let reason = format!("takeover {takeover} depends on this migration: abort that change first");
                 return Err(refused("step_refused", reason));
             }
-            if catalog.running_migration(id).is_some_and(|it| it.plan.follow) {
-                catalog.withdraw_key_acceptance();
+            if let Some(plan) = catalog.running_migration(id).map(|it| it.plan.clone()) {
+                catalog.pause_keys_after_stop(&plan, time);
             }
             kafka_import::release_copies(catalog, id);
             lifecycle::end(catalog, id, Stage::Aborted);

@@ -255,6 +255,7 @@ fields!(Catalog {
     precopy: [Migrations],
     kafka_import: [Migrations],
     random_secret: [Applications],
+    key_pauses: [RequestKeys],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],

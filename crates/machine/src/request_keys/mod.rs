@@ -10,8 +10,8 @@ use sha2::{Digest as _, Sha256};
 use self::model::{Record, load_record, numbers_of};
 use crate::tables::model::json;
 use crate::{
-    Caller, Cause, DOCUMENTS, Decision, FailureCode, Index, Machine, Outcome, Reply, RequestView, Setting, StateError,
-    StateRead, StateTxn, Stop, TimeMs, World,
+    Caller, Catalog, Cause, DOCUMENTS, Decision, FailureCode, Index, Machine, Outcome, Reply, RequestView, Setting,
+    StateError, StateRead, StateTxn, Stop, TimeMs, World,
 };
 
 // These values determine replicated state. Changing one requires a new level.
@@ -68,27 +68,27 @@ impl Machine {
             }));
         }
         self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
-        let obstacle = self.key_obstacle(&|it| it == request.application);
+        let obstacle = self.key_obstacle(Some(request.application));
         if obstacle.is_some() && !std::mem::replace(&mut self.request_keys.has_rejected, true) {
             self.save_key_summary(txn)?;
         }
         Ok(obstacle.map(failed))
     }
 
-    /// Returns the reason why a new key would be rejected for a selected application.
-    pub(crate) fn key_obstacle(&self, is_selected: &dyn Fn(&str) -> bool) -> Option<Cause> {
+    /// Returns the reason why a new key would be rejected for an application or, given `None`, for any application.
+    pub(crate) fn key_obstacle(&self, application: Option<&str>) -> Option<Cause> {
         let bytes_max = self
             .catalog
             .setting(Setting::IdempotencyKeyBytes)
             .unwrap_or(DEFAULT_BYTES_MAX);
         let full = (self.request_keys.bytes >= bytes_max).then_some(Cause::KeysFull { bytes_max });
-        self.are_keys_paused(is_selected).then_some(Cause::KeysPaused).or(full)
+        self.are_keys_paused(application).then_some(Cause::KeysPaused).or(full)
     }
 
     /// Returns whether new keys are rejected, in a cluster whose clients use them.
     #[must_use]
     pub fn rejects_keys(&self) -> bool {
-        (self.request_keys.count > 0 || self.request_keys.has_rejected) && self.key_obstacle(&|_| true).is_some()
+        (self.request_keys.count > 0 || self.request_keys.has_rejected) && self.key_obstacle(None).is_some()
     }
 
     /// Returns the newest active record of a key.
@@ -130,25 +130,24 @@ impl Machine {
         let record = Record {
             id: id_of(request),
             fingerprint: fingerprint(request),
-            expires: self.key_expiry(self.time()),
+            expires: self.catalog.key_expiry(self.time()),
             reply: reply.clone(),
             copied_by: None,
         };
         self.add_key(&record, txn)
     }
 
-    fn key_expiry(&self, first_use: TimeMs) -> TimeMs {
-        let seconds = self
-            .catalog
-            .setting(Setting::IdempotencyKeySeconds)
-            .unwrap_or(DEFAULT_SECONDS);
-        TimeMs(first_use.0.saturating_add(seconds.saturating_mul(1000)))
-    }
-
     /// Applies a tick, which deletes a batch of expired keys.
     pub(crate) fn expire_keys(&mut self, index: Index, txn: &mut dyn StateTxn) -> Result<Decision, StateError> {
         self.delete_expired_keys(DELETIONS_PER_TICK, txn)?;
         Ok(Decision::Done { index })
+    }
+}
+
+impl Catalog {
+    fn key_expiry(&self, first_use: TimeMs) -> TimeMs {
+        let seconds = self.setting(Setting::IdempotencyKeySeconds).unwrap_or(DEFAULT_SECONDS);
+        TimeMs(first_use.0.saturating_add(seconds.saturating_mul(1000)))
     }
 }
 

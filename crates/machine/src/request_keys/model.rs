@@ -1,10 +1,10 @@
 //! The rows of the table of request keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::log::codec::Codec;
 use crate::state::system::{ReservedTable, decode};
-use crate::{ChangeId, Reply, StateError, StateRead, TableId, TimeMs, record};
+use crate::{ChangeId, ClusterId, Reply, StateError, StateRead, TableId, TimeMs, record};
 
 pub(super) const TABLE: TableId = ReservedTable::RequestKeys.id();
 pub(super) const SUMMARY_KEY: &[u8] = &[0];
@@ -79,6 +79,9 @@ impl Summary {
     }
 }
 
+/// The clusters whose writes an application has without their keys, each with the time at which those keys expire.
+pub type Pauses = BTreeMap<ClusterId, TimeMs>;
+
 /// The part of the source's keys that the target of a takeover has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Cursor {
@@ -89,15 +92,18 @@ pub(crate) struct Cursor {
     pub remaining: Option<u64>,
     /// The source's log time at the last page.
     pub time: TimeMs,
-    /// Whether the source rejects unknown keys.
+    /// Whether the source rejects the unknown keys of all applications.
     pub is_paused: bool,
+    /// The source's pauses, by application.
+    pub pauses: BTreeMap<String, Pauses>,
 }
 record!(Cursor {
     takeovers,
     next_number,
     remaining,
     time,
-    is_paused
+    is_paused,
+    pauses
 });
 
 pub(super) fn record_key(number: u64) -> Vec<u8> {

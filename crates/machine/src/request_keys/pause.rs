@@ -1,36 +1,23 @@
 //! Rejects unknown keys while this cluster has another cluster's writes without their keys.
 
-use std::collections::BTreeSet;
-
-use crate::{Catalog, Feature, Machine, Setting, Stage, Subject, TimeMs};
+use super::model::{Cursor, Pauses};
+use crate::migration::model::import::PlanMigration;
+use crate::{Catalog, ClusterId, Feature, Machine, Setting, TimeMs};
 
 impl Machine {
-    /// Returns whether new keys are rejected for any application that `is_selected` accepts.
-    pub(super) fn are_keys_paused(&self, is_selected: &dyn Fn(&str) -> bool) -> bool {
-        match self.catalog.setting(Setting::IdempotencyKeysPaused) {
-            Some(value) => value == 1,
-            None => self.has_stopped_migration(is_selected),
-        }
+    /// Returns whether new keys are rejected for an application or, given `None`, for any application.
+    pub(super) fn are_keys_paused(&self, application: Option<&str>) -> bool {
+        let pauses = &self.catalog.key_pauses;
+        let is_current = |sources: &Pauses| sources.values().any(|until| self.time() < *until);
+        self.are_all_keys_paused()
+            || match application {
+                Some(name) => pauses.get(name).is_some_and(is_current),
+                None => pauses.values().any(is_current),
+            }
     }
 
-    /// Returns whether an application's latest following migration ended without a cutover, within a key's lifetime.
-    fn has_stopped_migration(&self, is_selected: &dyn Fn(&str) -> bool) -> bool {
-        let mut seen = BTreeSet::new();
-        self.catalog.changes.values().rev().any(|change| {
-            let Subject::Migration(migration) = &change.subject else {
-                return false;
-            };
-            let (plan, ended) = (
-                &migration.plan,
-                change.history.last().map_or(TimeMs(0), |event| event.time),
-            );
-            plan.follow
-                && is_selected(&plan.application)
-                && seen.insert(&plan.application)
-                && change.stage == Stage::Aborted
-                && self.time() < self.key_expiry(ended)
-                && self.catalog.applications.contains_key(&plan.application)
-        })
+    pub(super) fn are_all_keys_paused(&self) -> bool {
+        self.catalog.setting(Setting::IdempotencyKeysPaused) == Some(1)
     }
 
     /// Rejects the unknown keys of all applications, until an operator changes the setting.
@@ -42,13 +29,57 @@ impl Machine {
                 .insert(Setting::IdempotencyKeysPaused, 1);
         }
     }
+
+    /// Ends the pauses that wait for the keys of `source`, which a takeover has copied, and adopts that cluster's own pauses.
+    pub(super) fn take_over_pauses(&mut self, source: ClusterId, copied: &Cursor) {
+        if copied.is_paused {
+            self.pause_new_keys();
+        }
+        let lead = self.time().0.saturating_sub(copied.time.0);
+        let catalog = self.catalog_mut();
+        catalog.retain_key_pauses(|cluster, _| cluster != source);
+        for (application, sources) in &copied.pauses {
+            for (cluster, until) in sources {
+                if copied.time < *until && *cluster != catalog.cluster.id {
+                    catalog.pause_keys(application, *cluster, TimeMs(until.0.saturating_add(lead)));
+                }
+            }
+        }
+    }
 }
 
 impl Catalog {
-    /// Withdraws the operator's acceptance of unknown keys, which does not cover a migration that stops later.
-    pub(crate) fn withdraw_key_acceptance(&mut self) {
-        if self.setting(Setting::IdempotencyKeysPaused) == Some(0) {
-            self.cluster.settings.remove(&Setting::IdempotencyKeysPaused);
+    /// Pauses the keys of a migration's application for one key lifetime, because the migration ends without a cutover.
+    pub(crate) fn pause_keys_after_stop(&mut self, plan: &PlanMigration, now: TimeMs) {
+        self.retain_key_pauses(|_, until| now < until);
+        if self.leaves_keys_behind(plan) {
+            self.pause_keys(&plan.application, plan.cluster, self.key_expiry(now));
         }
+    }
+
+    /// Pauses the keys of the migrations that a restore ends. The catalog has no time, so only an operator ends these pauses.
+    pub(crate) fn pause_keys_after_restore(&mut self) {
+        let plans = self.migrations().map(|(.., migration)| &migration.plan);
+        let plans: Vec<PlanMigration> = plans.filter(|plan| self.leaves_keys_behind(plan)).cloned().collect();
+        for plan in plans {
+            self.pause_keys(&plan.application, plan.cluster, TimeMs(u64::MAX));
+        }
+    }
+
+    fn leaves_keys_behind(&self, plan: &PlanMigration) -> bool {
+        self.has(Feature::RequestKeys) && plan.follow && !plan.is_for_topics()
+    }
+
+    fn pause_keys(&mut self, application: &str, source: ClusterId, until: TimeMs) {
+        let sources = self.key_pauses.entry(application.to_owned()).or_default();
+        let end = sources.entry(source).or_insert(until);
+        *end = until.max(*end);
+    }
+
+    fn retain_key_pauses(&mut self, is_retained: impl Fn(ClusterId, TimeMs) -> bool) {
+        self.key_pauses.retain(|_, sources| {
+            sources.retain(|cluster, until| is_retained(*cluster, *until));
+            !sources.is_empty()
+        });
     }
 }

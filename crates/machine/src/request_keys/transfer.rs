@@ -1,17 +1,14 @@
 //! Copies the keys in a takeover. Records are numbered and never change, so a number is a sufficient cursor.
 
-use std::collections::BTreeSet;
-
 use super::model::{Cursor, RECORD, Record, TABLE, load_record, number_in, numbers_of, record_key};
 use crate::state::system::decode;
-use crate::{ChangeId, Machine, StateError, StateRead, StateTxn};
+use crate::{ChangeId, ClusterId, Machine, StateError, StateRead, StateTxn};
 
 impl Machine {
     /// Returns the next records for which `admits` accepts the size, and advances the cursor.
     pub(crate) fn export_keys(
         &self,
         cursor: &mut Cursor,
-        applications: &BTreeSet<String>,
         state: &dyn StateRead,
         admits: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Vec<Record>, StateError> {
@@ -39,7 +36,8 @@ impl Machine {
         )?;
         *cursor = Cursor {
             time: self.time(),
-            is_paused: self.are_keys_paused(&|it| applications.contains(it)),
+            is_paused: self.are_all_keys_paused(),
+            pauses: (*self.catalog.key_pauses).clone(),
             takeovers,
             next_number,
             remaining: Some(summary.next_number.saturating_sub(next_number)),
@@ -82,9 +80,14 @@ impl Machine {
         Ok(())
     }
 
-    pub(crate) fn activate_keys(&mut self, change: ChangeId, txn: &mut dyn StateTxn) -> Result<(), StateError> {
-        if self.catalog.precopied(change).is_some_and(|it| it.keys.is_paused) {
-            self.pause_new_keys();
+    pub(crate) fn activate_keys(
+        &mut self,
+        change: ChangeId,
+        source: ClusterId,
+        txn: &mut dyn StateTxn,
+    ) -> Result<(), StateError> {
+        if let Some(copied) = self.catalog.precopied(change).map(|it| it.keys.clone()) {
+            self.take_over_pauses(source, &copied);
         }
         if self.request_keys.count == 0 {
             return Ok(());

@@ -66,6 +66,7 @@ pub fn restore_row(
     if catalog.has(Feature::VerifiedMigrations) {
         *catalog.lineage = restored_lineage(std::mem::take(&mut catalog.lineage), own);
     }
+    catalog.pause_keys_after_restore();
     // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {

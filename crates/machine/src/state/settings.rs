@@ -76,7 +76,7 @@ settings! {
     /// The size of the stored idempotency keys and their replies at which new keys are rejected. The default is 1 GiB.
     /// Requires level 4.
     IdempotencyKeyBytes = 15, "idempotency-key-bytes", 0..=1 << 50;
-    /// If 1, new idempotency keys are rejected. If 0, they are accepted even after a stopped migration. Requires level 4.
+    /// If 1, new idempotency keys are rejected. Setting 0 also ends the pauses after stopped migrations. Requires level 4.
     IdempotencyKeysPaused = 16, "idempotency-keys-paused", 0..=1;
 }
 

@@ -334,7 +334,7 @@ impl Machine {
             }
             if self.catalog.precopied(id).is_some() {
                 self.release_precopy(world)?;
-                self.activate_keys(id, world.txn)?;
+                self.activate_keys(id, takeover.plan.cluster, world.txn)?;
             }
             self.open(id, takeover, forced, index);
         }

@@ -120,6 +120,7 @@ const PARTS: &[Part] = &[
     field!(topic_defaults),
     field!(kafka_import),
     field!(random_secret),
+    field!(key_pauses),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

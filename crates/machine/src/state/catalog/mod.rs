@@ -104,6 +104,8 @@ pub struct Catalog {
     pub kafka_import: Section<Option<crate::migration::model::kafka_import::KafkaImport>>,
     /// The key of the commands' random numbers. The leader sets it when the cluster has an application.
     pub random_secret: Section<Option<crate::RandomSecret>>,
+    /// The applications that reject new idempotency keys after a stopped migration.
+    pub key_pauses: Section<BTreeMap<String, crate::request_keys::model::Pauses>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

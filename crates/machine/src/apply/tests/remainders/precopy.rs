@@ -382,34 +382,72 @@ fn copied_keys_need_a_takeover() {
 }
 
 #[test]
+fn cutover_transfers_pauses_of_other_clusters() {
+    for (stopped_source, remains) in [(7, false), (9, true)] {
+        let mut it = Cutover::new(json!([]));
+        let plan = |cluster| PlanMigration {
+            cluster: ClusterId(cluster),
+            ..fixtures::plan(vec![])
+        };
+        for (run, cluster) in [(&mut it.source.run, stopped_source), (&mut it.target.run, 8)] {
+            let now = run.machine.time();
+            run.machine.catalog_mut().pause_keys_after_stop(&plan(cluster), now);
+        }
+        it.open();
+        assert_eq!(is_paused(&mut it.target.run, "notes"), remains);
+        assert!(!is_paused(&mut it.target.run, "other"));
+        it.target.run.time += 25 * 3_600_000;
+        assert!(!is_paused(&mut it.target.run, "notes"));
+    }
+}
+
+fn is_paused(run: &mut Run, application: &str) -> bool {
+    let mut request = crate::apply::tests::request_keys::keyed(&run.machine.applied().to_string(), "a b");
+    request.application = application.to_owned();
+    let Ok(Output::Replies(replies)) = run.entry(Body::Requests(vec![request])) else {
+        panic!("no reply")
+    };
+    replies[0].outcome == Outcome::Failed(crate::Cause::KeysPaused.into())
+}
+
+fn set(run: &mut Run, setting: crate::Setting, value: u64) {
+    let value = Some(value);
+    run.control(Body::ChangeSetting(crate::ChangeSetting { setting, value }));
+}
+
+#[test]
 fn stopped_migration_pauses_new_keys() {
     for is_accepted in [false, true] {
         let mut it = Cutover::new(json!([]));
         let migration = it.target.catalog().migrations().next().unwrap().0;
         let run = &mut it.target.run;
-        let accept = Body::ChangeSetting(crate::ChangeSetting {
-            setting: crate::Setting::IdempotencyKeysPaused,
-            value: Some(0),
-        });
-        run.control(accept.clone());
+        set(run, crate::Setting::IdempotencyKeysPaused, 0);
         for change in [it.change, migration] {
             run.step(change, crate::Step::Abort);
-            assert_eq!(run.machine.catalog.changes[&change].stage, Stage::Aborted);
+            assert_eq!(run.machine.catalog().changes[&change].stage, Stage::Aborted);
         }
-        let is_paused = |run: &mut Run, application: &str| {
-            let mut request = crate::apply::tests::request_keys::keyed(application, "a b");
-            request.application = application.to_owned();
-            let Ok(Output::Replies(replies)) = run.entry(Body::Requests(vec![request])) else {
-                panic!("no reply")
-            };
-            replies[0].outcome == Outcome::Failed(crate::Cause::KeysPaused.into())
-        };
+        fixtures::planned(run.control(Body::Replicate(Replicate::Plan {
+            plan: fixtures::plan(vec![fixtures::table("fired", "fired")]),
+            options: ReplicationOptions::default(),
+            mapping: Default::default(),
+        })));
         assert!(is_paused(run, "notes") && !is_paused(run, "other"));
         if is_accepted {
-            run.control(accept);
+            set(run, crate::Setting::IdempotencyKeysPaused, 0);
         } else {
             run.time += 25 * 3_600_000;
         }
+        set(run, crate::Setting::IdempotencyKeySeconds, 7 * 86_400);
         assert!(!is_paused(run, "notes"));
     }
+}
+
+#[test]
+fn restored_migration_pauses_new_keys() {
+    let mut it = Cutover::new(json!([]));
+    it.target.run.time += 25 * 3_600_000;
+    let run = &mut it.target.run.restored(1);
+    assert!(is_paused(run, "notes") && !is_paused(run, "other"));
+    set(run, crate::Setting::IdempotencyKeysPaused, 0);
+    assert!(!is_paused(run, "notes"));
 }

@@ -105,9 +105,7 @@ impl Machine {
                 page.sessions.push((id, session.into()));
             }
         }
-        page.keys = self.export_keys(&mut cursor.keys, &cursor.applications, state, &mut |bytes| {
-            size.admits(bytes)
-        })?;
+        page.keys = self.export_keys(&mut cursor.keys, state, &mut |bytes| size.admits(bytes))?;
         Ok(())
     }
 }
