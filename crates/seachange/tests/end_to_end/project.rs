@@ -106,3 +106,24 @@ async fn previous_change_is_finalized_only_as_declared() {
     blocked("version 4");
     line.ok(&["change", "abort", "counter"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_runs_both_succeed() {
+    let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, root) = (CommandLine::of(&cluster), directory.path());
+    let path = root.to_str().unwrap();
+    std::fs::copy(app("counter-wat").join("counter.wasm"), root.join("counter.wasm")).unwrap();
+    let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
+    for version in 1..=3 {
+        let manifest = manifest.replace("version = 1", &format!("version = {version}"));
+        let project =
+            format!("[topics.t]\npartitions = {version}\n[applications.counter]\nfinalize_previous_after = '0s'");
+        std::fs::write(root.join("manifest.toml"), manifest).unwrap();
+        std::fs::write(root.join("seachange.project.toml"), project).unwrap();
+        std::thread::scope(|runs| {
+            runs.spawn(|| line.ok(&["apply", path]));
+            line.ok(&["apply", path]);
+        });
+        line.ok(&["diff", path]);
+    }
+}

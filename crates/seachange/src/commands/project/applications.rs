@@ -53,15 +53,34 @@ pub(super) async fn compare<'a>(
     directory: &Path,
     target: &'a Target<'a>,
 ) -> anyhow::Result<Option<Difference<'a>>> {
-    let (admin, package) = (
-        &target.admin,
-        Package::read(&directory.join(&declared.path), declared.native)?,
-    );
-    let app = match admin.app(name).await {
-        Err(error) if error.code() == Code::UnknownApplication => None,
-        found => Some(found?),
-    };
-    let (active, version) = (app.as_ref().and_then(|it| it.in_force), package.manifest.version);
+    let progress = |app: &Option<ApplicationInfo>| app.as_ref().map(|it| (it.in_force, it.change, it.reversible));
+    // The checks are several requests, which are consistent only if no other deployment advances meanwhile.
+    loop {
+        let package = Package::read(&directory.join(&declared.path), declared.native)?;
+        let app = find_app(name, target).await?;
+        let compared = compare_with(app.as_ref(), name, declared, package, target).await;
+        if progress(&app) == progress(&find_app(name, target).await?) {
+            return compared;
+        }
+    }
+}
+
+async fn find_app(name: &str, target: &Target<'_>) -> anyhow::Result<Option<ApplicationInfo>> {
+    match target.admin.app(name).await {
+        Err(error) if error.code() == Code::UnknownApplication => Ok(None),
+        found => Ok(Some(found?)),
+    }
+}
+
+async fn compare_with<'a>(
+    app: Option<&ApplicationInfo>,
+    name: &'a str,
+    declared: &Declaration,
+    package: Package,
+    target: &'a Target<'a>,
+) -> anyhow::Result<Option<Difference<'a>>> {
+    let admin = &target.admin;
+    let (active, version) = (app.and_then(|it| it.in_force), package.manifest.version);
     let mut difference = Difference::new("application", name, active.is_some());
     if package.manifest.application != name {
         return Ok(difference.blocked(format!("its path has the application {}", package.manifest.application)));
@@ -72,7 +91,7 @@ pub(super) async fn compare<'a>(
             format!("upgrade from version {it} to {version}")
         }));
     let (options, mut previous) = (active.map(|_| declared.options()).unwrap_or_default(), None);
-    if let Some(app) = &app {
+    if let Some(app) = app {
         match already_deployed::find(admin, app, &package).await? {
             Some(AlreadyDeployed::Active(open)) => {
                 open.inspect(|it| warn_if_unconfirmed(it, target));
@@ -94,13 +113,50 @@ pub(super) async fn compare<'a>(
             .check_finalization(&admin.change(id).await?, &package, &mut difference, target)
             .await?;
     }
-    Ok(difference.with_work(async move {
-        if let Some(id) = previous {
-            admin.finalize(id, None).await?;
-            dry_run::require(admin, &package, &options, target.environment).await?;
+    Ok(difference.with_work(async move { deploy(&package, &options, previous, target).await }))
+}
+
+/// Deploys a version and waits for its switch. If a concurrent run has planned the same version, waits for that change.
+async fn deploy(
+    package: &Package,
+    options: &PlanOptions,
+    previous: Option<u64>,
+    target: &Target<'_>,
+) -> anyhow::Result<()> {
+    let admin = &target.admin;
+    let error = match plan(package, options, previous, target).await {
+        Ok(change) => return wait(change, target).await.map(drop),
+        Err(error) => error,
+    };
+    let Ok(app) = admin.app(&package.manifest.application).await else {
+        return Err(error);
+    };
+    match already_deployed::find(admin, &app, package).await {
+        Ok(Some(AlreadyDeployed::Active(None))) => Ok(()),
+        Ok(Some(AlreadyDeployed::Active(Some(change)) | AlreadyDeployed::InProgress(change))) => {
+            repeated::require_options(admin, &wait(change.id, target).await?, options).await
         }
-        wait(package.plan(admin, &options).await?, target).await.map(drop)
-    }))
+        Ok(None) | Err(_) => Err(error),
+    }
+}
+
+/// Finalizes the previous change, if there is one, and plans the next.
+async fn plan(
+    package: &Package,
+    options: &PlanOptions,
+    previous: Option<u64>,
+    target: &Target<'_>,
+) -> anyhow::Result<u64> {
+    let admin = &target.admin;
+    if let Some(id) = previous {
+        if let Err(error) = admin.finalize(id, None).await
+            && !admin.change(id).await.is_ok_and(|it| it.stage == Stage::Finalized)
+        {
+            return Err(error.into());
+        }
+        dry_run::require(admin, package, options, target.environment).await?;
+    }
+    package.plan(admin, options).await
 }
 
 async fn check(

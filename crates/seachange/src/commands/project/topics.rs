@@ -109,16 +109,32 @@ impl Declaration {
                 exists && deletes_earlier(config, &before, &after),
             );
         }
-        catalog.topics.insert(name.to_owned(), after);
+        catalog.topics.insert(name.to_owned(), after.clone());
         difference.with_work(async move {
-            if exists {
-                target.admin.alter_topic(name, &request).await?;
+            let changed = if exists {
+                target.admin.alter_topic(name, &request).await
             } else {
-                target.admin.create_topic(name, &request).await?;
+                target.admin.create_topic(name, &request).await
+            };
+            // A concurrent run may have made the same change.
+            match changed {
+                Err(error) if !is_present(&after, target).await => Err(error.into()),
+                Ok(_) | Err(_) => Ok(()),
             }
-            Ok(())
         })
     }
+}
+
+/// Returns whether the cluster has the topic with these partitions and configs.
+async fn is_present(topic: &Topic, target: &Target<'_>) -> bool {
+    let is_same = |it: &TopicRecord| {
+        it.name == topic.name && it.partitions.len() == topic.partitions as usize && it.configs == topic.configs
+    };
+    target
+        .admin
+        .topics()
+        .await
+        .is_ok_and(|it| it.topics.iter().any(is_same))
 }
 
 fn deletes_earlier(config: &str, before: &Topic, after: &Topic) -> bool {
