@@ -88,6 +88,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
 const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
+const KEYS_REMEDY: &str = "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
 const TOKEN_REMEDY: &str = "find it with `seachange token list`, then create a new one for its principal, or revoke it";
 const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
@@ -137,9 +138,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => UNREADABLE_REMEDY,
-        C::IdempotencyKeysRejected => {
-            "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0"
-        }
+        C::IdempotencyKeysRejected => KEYS_REMEDY,
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
         C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
         C::TimersUncounted => "try again",

@@ -65,17 +65,8 @@ impl Table {
         name_unnamed(&mut fields);
         check_flags(&titles, &fields, expected)?;
         let is_export = expected.types.is_collection() && fields.first().is_some_and(|first| first == ID);
-        let numeric = titles
-            .iter()
-            .find(|it| !is_export && expected.header_line.is_none() && DecimalMark::Point.parse(it).is_some());
-        let missing_header = numeric.map(|title| {
-            format!(
-                "line {} is read as the header, although {} looks like data. Add a header, or confirm this one with \
-                 --header-line",
-                layout.line,
-                excerpt(title)
-            )
-        });
+        let missing_header =
+            missing_header_warning(&titles, layout.line).filter(|_| !is_export && expected.header_line.is_none());
         let columns: Vec<_> = titles
             .into_iter()
             .zip(fields)
@@ -315,6 +306,15 @@ impl Table {
             inner.join("/")
         )
     }
+}
+
+/// Returns a warning if a title is a number.
+fn missing_header_warning(titles: &[String], line: u64) -> Option<String> {
+    let title = excerpt(titles.iter().find(|it| DecimalMark::Point.parse(it).is_some())?);
+    Some(format!(
+        "line {line} is read as the header, although {title} looks like data. Add a header, or confirm this one with \
+         --header-line"
+    ))
 }
 
 fn check_header(titles: &[String], fields: &[String], line: u64, expected: &ReadOptions) -> Result<(), Unreadable> {
