@@ -71,6 +71,10 @@ impl Catalog {
     }
 
     fn pause_keys(&mut self, application: &str, source: ClusterId, until: TimeMs) {
+        // An earlier acceptance does not cover this pause, so the setting must not show one.
+        if self.setting(Setting::IdempotencyKeysPaused) == Some(0) {
+            self.cluster.settings.remove(&Setting::IdempotencyKeysPaused);
+        }
         let sources = self.key_pauses.entry(application.to_owned()).or_default();
         let end = sources.entry(source).or_insert(until);
         *end = until.max(*end);

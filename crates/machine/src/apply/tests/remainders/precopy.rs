@@ -432,6 +432,10 @@ fn stopped_migration_pauses_new_keys() {
             mapping: Default::default(),
         })));
         assert!(is_paused(run, "notes") && !is_paused(run, "other"));
+        assert_eq!(
+            run.machine.catalog().setting(crate::Setting::IdempotencyKeysPaused),
+            None
+        );
         if is_accepted {
             set(run, crate::Setting::IdempotencyKeysPaused, 0);
         } else {
