@@ -165,7 +165,8 @@ This page lists every `seachange` command with its arguments and flags. It is ge
         let aliases = command.get_all_aliases();
         text.extend(aliases.map(|alias| format!("\nAlias: `{parent} {alias}`.\n")));
         if command.has_subcommands() {
-            text.extend(command.get_subcommands().map(|inner| section(inner, &name)));
+            let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+            text.extend(visible.map(|inner| section(inner, &name)));
             return text;
         }
         let connection = connection_flags();

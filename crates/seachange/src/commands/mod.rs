@@ -516,7 +516,8 @@ mod tests {
         let mut command = command.clone();
         let help = command.render_help().to_string();
         found.push((words.to_owned(), help));
-        for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
+        let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+        for inner in visible.filter(|inner| inner.get_name() != "help") {
             commands(inner, &format!("{words} {}", inner.get_name()), found);
         }
     }
