@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::ReadOptions;
 use super::cell::{Kinds, excerpt};
 use super::documents::ColumnType;
+use super::number;
 
 /// A type that the user has specified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -64,6 +65,8 @@ pub(super) struct Column {
     /// Whether no check rejects a cell of another type.
     may_mix: bool,
     has_leading_zero: bool,
+    /// Whether every cell so far is a number with a decimal comma or grouped digits, which inference leaves as text.
+    is_formatted: bool,
     /// For each type among the values, their number and a description of the first.
     seen: BTreeMap<&'static str, (u64, String)>,
 }
@@ -118,6 +121,7 @@ impl Column {
             is_id: is_open && is_key && options.types.is_collection(),
             is_inferred,
             has_leading_zero: false,
+            is_formatted: is_inferred && !is_key,
             may_mix: is_open,
             seen: BTreeMap::new(),
         }
@@ -148,6 +152,7 @@ impl Column {
             ));
         }
         self.has_leading_zero |= matches!(cell.trim().as_bytes(), [b'0', b'0'..=b'9', rest @ ..] if rest.iter().all(|it| it.is_ascii_digit() || b".-".contains(it)));
+        self.is_formatted = self.is_formatted && name == "text" && number::is_formatted(cell.trim());
         self.seen
             .entry(name)
             .or_insert_with(|| (0, format!("{} on line {line}", excerpt(cell))))
@@ -197,7 +202,13 @@ impl Column {
                      --type {field}=skip"
                 )
             });
-        mixed.into_iter().chain(unnamed)
+        let formatted = self.seen.get("text").filter(|_| self.is_formatted).map(|(_, first)| {
+            format!(
+                "column {field:?} is stored as text, but has only numbers, such as {first}. Choose its type with \
+                 --type {field}=number or --type {field}=text"
+            )
+        });
+        mixed.into_iter().chain(unnamed).chain(formatted)
     }
 }
 

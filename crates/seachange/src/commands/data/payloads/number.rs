@@ -104,6 +104,18 @@ impl DecimalMark {
     }
 }
 
+/// Returns whether a cell is a number with a decimal comma or grouped digits. A telephone number with `+` is not.
+pub(super) fn is_formatted(cell: &str) -> bool {
+    let has_mark = cell.contains(',') || cell.contains(GROUP_MARKS) || cell.matches('.').count() > 1;
+    let is_number = || {
+        DecimalMark::Point
+            .parse(cell)
+            .or(DecimalMark::Comma.parse(cell))
+            .is_some()
+    };
+    has_mark && !cell.starts_with('+') && is_number()
+}
+
 /// Joins groups of three digits.
 fn ungroup(whole: &str, mark: char) -> Option<String> {
     let mut groups = whole.split(mark);

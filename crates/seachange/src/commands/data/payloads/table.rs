@@ -521,6 +521,17 @@ mod tests {
     }
 
     #[test]
+    fn formatted_numbers_cause_a_warning() {
+        let warnings = |cells: &str| warnings(&format!("a;b\nx;{cells}\n"), &ReadOptions::default()).join("\n");
+        for cells in ["1050,25\ny;20,5", "1.050,25", "1 050.25", "1.050.000"] {
+            assert!(warnings(cells).contains("--type b=number"), "{cells}");
+        }
+        for cells in ["1050,25\ny;none", "+49 301 234", "192.0.2.1", "1.5"] {
+            assert_eq!(warnings(cells), "", "{cells}");
+        }
+    }
+
+    #[test]
     fn dropped_cells_and_totals_cause_warnings() {
         let warnings = |text| warnings(text, &ReadOptions::default()).join("\n");
         assert!(warnings("a,,b\n1,,2\n1,x,2\n").contains("column_2"));
