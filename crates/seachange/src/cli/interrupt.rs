@@ -1,6 +1,8 @@
 //! Turns Ctrl-C and SIGTERM into errors, so that a command cleans up as it unwinds.
 
+use std::fs::File;
 use std::future::Future;
+use std::io::{self, Write};
 
 use anyhow::Context;
 use futures::FutureExt;
@@ -33,6 +35,40 @@ impl Interrupts {
             _ = self.interrupt.recv().fuse() => {}
             _ = self.terminate.recv().fuse() => {}
         }
+    }
+}
+
+/// A file whose writes fail after Ctrl-C or SIGTERM, for synchronous code that must clean up.
+#[derive(Debug)]
+pub struct InterruptibleFile<'a> {
+    file: &'a File,
+    /// `None` for a pipe or a device, because a write to it can block, and a signal must then end the process.
+    interrupts: Option<Interrupts>,
+}
+
+impl<'a> InterruptibleFile<'a> {
+    /// Starts listening for the signals, if `file` is a regular file.
+    ///
+    /// # Errors
+    /// The file's type cannot be read, or the signal handlers cannot be installed.
+    pub fn new(file: &'a File) -> io::Result<Self> {
+        let interrupts = file.metadata()?.is_file().then(Interrupts::listen);
+        let interrupts = interrupts.transpose().map_err(io::Error::other)?;
+        Ok(InterruptibleFile { file, interrupts })
+    }
+}
+
+impl Write for InterruptibleFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.interrupts.as_mut().and_then(|it| it.next().now_or_never()) {
+            // Callers would retry after `ErrorKind::Interrupted`.
+            Some(()) => Err(io::Error::other("interrupted")),
+            None => self.file.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 

@@ -15,6 +15,7 @@ use super::columns::Columns;
 use super::find::{PAGE_DOCUMENTS, Pages, Search};
 use super::record;
 use crate::cli::exit::CliError;
+use crate::cli::interrupt::InterruptibleFile;
 use crate::cli::output_file::{self, Compressor};
 use crate::cli::{durable_file, home, output};
 
@@ -86,7 +87,7 @@ impl Arguments {
             return Ok(());
         };
         let written = durable_file::replace(path, |file| {
-            let mut out = Compressor::new(path, file);
+            let mut out = Compressor::new(path, InterruptibleFile::new(file)?);
             spool.write_to(&mut out)?;
             out.finish()
         });

@@ -1,8 +1,11 @@
 //! The rules that all importers share, and the forms of an export.
 
+use std::process::Command;
+
 use serde_json::json;
 
-use crate::binary::{CommandLine, assert_mentions, cluster};
+use crate::binary::{CommandLine, assert_mentions, cluster, program, run};
+use crate::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn importers_read_columns_alike() {
@@ -102,4 +105,33 @@ async fn exports_have_the_named_form() {
             .err,
         &["NDJSON"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_export_leaves_no_file() {
+    let ((cluster, environment), file) = (cluster(1).await, tempfile::NamedTempFile::new().unwrap());
+    let line = CommandLine::of(&cluster);
+    let text: String = (0..40_000)
+        .map(|it: u32| it.wrapping_mul(2_654_435_761).to_string())
+        .collect();
+    std::fs::write(&file, format!("{}\n", json!({"text": text})).repeat(8)).unwrap();
+    line.ok(&["collection", "import", "rows", file.path().to_str().unwrap()]);
+    for command in [
+        "collection export rows --output",
+        "migrate export --app documents --out",
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, files) = (directory.path().join("rows.gz"), || {
+            Vec::from_iter(directory.path().read_dir().unwrap().flatten().map(|it| it.path()))
+        });
+        let mut export = Command::new(program());
+        export.args(command.split(' ')).arg(&path);
+        let mut export = export.args(["--at", &cluster.addresses()[0]]).spawn().unwrap();
+        let has_data = || files().iter().any(|it| it.metadata().is_ok_and(|it| it.len() > 0));
+        until(&environment, "the first write", has_data).await;
+        assert_eq!(run(Command::new("kill").arg(export.id().to_string())).code, 0);
+        // The export may have finished before the signal.
+        let expected = Vec::from_iter(export.wait().unwrap().success().then_some(path));
+        assert_eq!(files(), expected, "{command}");
+    }
 }
