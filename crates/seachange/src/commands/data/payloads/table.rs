@@ -479,7 +479,7 @@ mod tests {
                 r#"3 {"id":"b","kind":"coin","note":"1,200"}"#
             ]
         );
-        assert_eq!(warnings(text, &options).len(), 2);
+        assert_eq!(warnings(text, &options).len(), 3);
 
         let without_balance = "id,kind\na,cash\n";
         assert!(warnings(without_balance, &options)[0].contains("balance"));
