@@ -524,7 +524,10 @@ async fn pending_call_follows_a_reloaded_endpoint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clean_stop_waits_for_an_attempt() {
     let mut receiver = Receiver::start(|_, _| None).await;
-    #[expect(clippy::disallowed_methods, reason = "the test controls when the connection responds")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the test controls when the connection responds"
+    )]
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     receiver.address = listener.local_addr().unwrap().to_string();
     let (mut cluster, line) = receiver.cluster(1).await;
