@@ -6,9 +6,8 @@ mod omissions;
 pub(super) mod reader;
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context;
 use client::Admin;
@@ -21,9 +20,10 @@ use self::line::{Line, quoted};
 use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
+use crate::cli::durable_file::Replacement;
 use crate::cli::interrupt::unless_interrupted;
+use crate::cli::output;
 use crate::cli::output_file::{self, Compressor};
-use crate::cli::{durable_file, output};
 use crate::commands::tables::view::with_view;
 
 /// Flags of `migrate export`.
@@ -100,12 +100,12 @@ impl ExportArguments {
             return self.export(&selection, std::io::stdout()).await.map(drop);
         };
         let cannot_write = || format!("cannot write {}", path.display());
-        let destination = Destination::create(path).with_context(cannot_write)?;
+        let destination = Replacement::create(path).with_context(cannot_write)?;
         output_file::warn_if_misleading(path, "ndjson");
-        let mut out = Compressor::new(path, &destination.file);
+        let mut out = Compressor::new(path, destination.file());
         let export = self.export(&selection, &mut out);
         // A write to a pipe can block, and a signal must then end the process.
-        let count = if destination.partial.is_some() {
+        let count = if destination.is_temporary() {
             unless_interrupted(export).await?
         } else {
             export.await?
@@ -236,46 +236,6 @@ async fn warn_if_stale(admin: &Admin) {
             handover.other.unwrap_or_default(),
             output::one_line(&handover.addresses.join(","))
         )),
-    }
-}
-
-/// An output file that gets its name only when it is complete, so that a failed export cannot be mistaken for a whole
-/// one.
-struct Destination<'a> {
-    file: File,
-    path: &'a Path,
-    /// The temporary name. `None` for a device, a pipe or a symbolic link, which is written directly.
-    partial: Option<PathBuf>,
-}
-
-impl<'a> Destination<'a> {
-    fn create(path: &'a Path) -> std::io::Result<Destination<'a>> {
-        let existing = std::fs::symlink_metadata(path).ok();
-        let is_replaceable = existing.as_ref().is_none_or(|existing| existing.is_file());
-        let partial = is_replaceable.then(|| path.with_added_extension("partial"));
-        let file = File::create(partial.as_deref().unwrap_or(path))?;
-        if let Some(existing) = existing.filter(|_| is_replaceable) {
-            file.set_permissions(existing.permissions())?;
-        }
-        Ok(Destination { file, path, partial })
-    }
-
-    fn complete(mut self) -> std::io::Result<()> {
-        if let Some(partial) = &self.partial {
-            self.file.sync_all()?;
-            std::fs::rename(partial, self.path)?;
-            self.partial = None;
-        }
-        durable_file::sync(&self.file, self.path)
-    }
-}
-
-impl Drop for Destination<'_> {
-    fn drop(&mut self) {
-        if let Some(partial) = &self.partial {
-            // The error that ended the export matters more than a failed cleanup.
-            let _ = std::fs::remove_file(partial);
-        }
     }
 }
 
