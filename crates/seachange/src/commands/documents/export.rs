@@ -45,7 +45,7 @@ pub struct Arguments {
     /// Format of the export [default: csv with --plain or if the file is named .csv, and otherwise ndjson]
     #[arg(long)]
     pub format: Option<Format>,
-    /// Write CSV for other tools: ordinary titles, and empty cells for null. An import cannot restore all types from it
+    /// Write CSV for other tools: ordinary titles, and empty cells for null. An import cannot restore all types, ids and text from it
     #[arg(long)]
     pub plain: bool,
     /// Leave out the documents that are files, instead of failing

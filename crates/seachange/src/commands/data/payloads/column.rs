@@ -60,6 +60,10 @@ pub(super) struct Column {
     is_text_key: bool,
     /// Whether the column has the ids of documents, which cannot be numbers with an exponent.
     is_id: bool,
+    /// Whether the column has keys whose type is inferred.
+    is_inferred_key: bool,
+    /// A description of the first key that differs from its cell, as `250` does from `250.0`.
+    respelled_key: Option<String>,
     /// Whether a leading zero would make the column text.
     is_inferred: bool,
     /// Whether no check rejects a cell of another type.
@@ -119,6 +123,8 @@ impl Column {
             is_exempt: is_listed || specified.is_some(),
             is_text_key: is_open && is_key && found.text,
             is_id: is_open && is_key && options.types.is_collection(),
+            is_inferred_key: is_open && is_key,
+            respelled_key: None,
             is_inferred,
             has_leading_zero: false,
             is_formatted: is_inferred && !is_key,
@@ -129,6 +135,10 @@ impl Column {
 
     /// Checks and records the JSON value of a cell, and returns its final form.
     pub fn accept(&mut self, mut value: String, cell: &str, line: u64) -> Result<String, String> {
+        let is_number = value.starts_with(|it: char| it == '-' || it.is_ascii_digit());
+        if self.is_inferred_key && is_number && value != cell.trim() && self.respelled_key.is_none() {
+            self.respelled_key = Some(format!("the key {} on line {line} is read as {value}", excerpt(cell)));
+        }
         if !value.starts_with('"') && (self.is_text_key || self.is_id && value.contains(['e', 'E'])) {
             value = Value::from(if value.starts_with(['t', 'f']) { cell } else { &value }).to_string();
         }
@@ -151,7 +161,7 @@ impl Column {
                 excerpt(cell)
             ));
         }
-        self.has_leading_zero |= matches!(cell.trim().as_bytes(), [b'0', b'0'..=b'9', rest @ ..] if rest.iter().all(|it| it.is_ascii_digit() || b".-".contains(it)));
+        self.has_leading_zero |= matches!(cell.trim().trim_start_matches('-').as_bytes(), [b'0', b'0'..=b'9', rest @ ..] if rest.iter().all(|it| it.is_ascii_digit() || b".-".contains(it)));
         self.is_formatted = self.is_formatted && name == "text" && number::is_formatted(cell.trim());
         self.seen
             .entry(name)
@@ -178,7 +188,7 @@ impl Column {
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let field = &self.field;
+        let (field, word) = (&self.field, shell_word(&self.field));
         let is_mixed = self.seen.len() > 1 && self.may_mix;
         let mixed = is_mixed.then(|| {
             let types: Vec<_> = self
@@ -205,11 +215,21 @@ impl Column {
         let formatted = self.seen.get("text").filter(|_| self.is_formatted).map(|(_, first)| {
             format!(
                 "column {field:?} is stored as text, but has only numbers, such as {first}. Choose its type with \
-                 --type {field}=number or --type {field}=text"
+                 --type {word}=number or --type {word}=text"
             )
         });
-        mixed.into_iter().chain(unnamed).chain(formatted)
+        let respelled = (self.respelled_key.as_ref())
+            .map(|key| format!("{key}. To keep the spelling of all keys, add --type {word}=text"));
+        mixed.into_iter().chain(unnamed).chain(formatted).chain(respelled)
     }
+}
+
+/// Quotes a field, if necessary, for a flag that the user may paste into a shell.
+fn shell_word(field: &str) -> String {
+    if field.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it)) {
+        return field.to_owned();
+    }
+    format!("'{}'", crate::cli::output::one_line(field).replace('\'', "'\\''"))
 }
 
 /// Recognizes a column that numbers the rows from 0 or 1, as pandas and R write it.

@@ -214,10 +214,18 @@ impl Head<'_> {
             || row.dialect.delimiter != self.rows[candidate].dialect.delimiter
             || types.field_names(&row.cells).iter().any(|name| types.has_field(name));
         Ok(if has_titles && !(has_data && is_like_header) {
-            (Some(candidate), has_data.then_some(first))
+            let is_uncertain = has_data || self.may_be_single_column(first, candidate)?;
+            (Some(candidate), is_uncertain.then_some(first))
         } else {
             (Some(first), (row.width() == 1).then_some(candidate))
         })
+    }
+
+    /// Returns whether a title could be the header of one column of unquoted text, such as `Lovelace, Ada`.
+    fn may_be_single_column(&mut self, title: usize, header: usize) -> Result<bool, Unreadable> {
+        let has_number = self.row(header + 1)?.is_some_and(Row::has_number);
+        let is_adjacent = header == title + 1 && self.rows[title].has_content() && self.rows[title].cells.len() == 1;
+        Ok(is_adjacent && self.rows[header].dialect.is_padded && !has_number)
     }
 
     /// Returns whether there is good evidence that the rows above `header` are not data: a `sep=` line, an empty row

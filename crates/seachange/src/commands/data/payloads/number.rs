@@ -1,5 +1,7 @@
 //! Reads numbers as people and spreadsheets write them. Digits are copied, so no number is rounded.
 
+use std::net::Ipv4Addr;
+
 /// Maximum number of digits of an integer that spreadsheets show in full. They round longer ones, as in `1.23457E+11`.
 const SHOWN_DIGITS_MAX: usize = 11;
 /// Characters that group digits with either decimal mark.
@@ -104,7 +106,7 @@ impl DecimalMark {
     }
 }
 
-/// Returns whether a cell is a number with a decimal comma or grouped digits. A telephone number with `+` is not.
+/// Returns whether a cell is a number with a decimal comma or grouped digits. An IP address, or a telephone number with `+`, is not.
 pub(super) fn is_formatted(cell: &str) -> bool {
     let has_mark = cell.contains(',') || cell.contains(GROUP_MARKS) || cell.matches('.').count() > 1;
     let is_number = || {
@@ -113,7 +115,7 @@ pub(super) fn is_formatted(cell: &str) -> bool {
             .or(DecimalMark::Comma.parse(cell))
             .is_some()
     };
-    has_mark && !cell.starts_with('+') && is_number()
+    has_mark && !cell.starts_with('+') && cell.parse::<Ipv4Addr>().is_err() && is_number()
 }
 
 /// Joins groups of three digits.

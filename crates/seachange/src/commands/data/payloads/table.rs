@@ -127,6 +127,11 @@ impl Table {
             has_row_names: self.row_numbers == RowNumbers::Absent,
             ..Survey::default()
         };
+        if let (RowNumbers::After(_), Some(first)) = (self.row_numbers, self.columns.first()) {
+            survey
+                .types
+                .push((first.field.clone(), "row numbers, skipped".to_owned()));
+        }
         self.columns.iter().for_each(|column| column.add_to(&mut survey));
         survey
     }
@@ -521,14 +526,46 @@ mod tests {
     }
 
     #[test]
+    fn respelled_key_causes_a_warning() {
+        let options = ReadOptions {
+            key: Some("code".to_owned()),
+            ..ReadOptions::default()
+        };
+        assert!(warnings("code,n\n250.0,1\n", &options)[0].contains("--type code=text"));
+        assert_eq!(warnings("code,n\n250,1.0\n", &options), [""; 0]);
+    }
+
+    #[test]
+    fn single_column_with_commas_is_uncertain() {
+        let options = ReadOptions {
+            format: Some(super::super::Format::Csv),
+            ..ReadOptions::default()
+        };
+        assert!(warnings("name\nSmith, Ada\nJones, Bob\n", &options)[0].contains("--header-line"));
+        assert_eq!(warnings("people\nname, age\nAda, 36\n", &options), [""; 0]);
+    }
+
+    #[test]
+    fn survey_names_row_numbers_and_signed_codes() {
+        let file = Box::new(std::io::Cursor::new(",z\n1,-007\n2,5\n"));
+        let payloads = super::super::Payloads::open(file, &ReadOptions::default()).unwrap();
+        assert_eq!(
+            payloads.survey().unwrap().describe().unwrap(),
+            "column types: column_1 (row numbers, skipped), z (text)"
+        );
+    }
+
+    #[test]
     fn formatted_numbers_cause_a_warning() {
         let warnings = |cells: &str| warnings(&format!("a;b\nx;{cells}\n"), &ReadOptions::default()).join("\n");
         for cells in ["1050,25\ny;20,5", "1.050,25", "1 050.25", "1.050.000"] {
             assert!(warnings(cells).contains("--type b=number"), "{cells}");
         }
-        for cells in ["1050,25\ny;none", "+49 301 234", "192.0.2.1", "1.5"] {
+        for cells in ["1050,25\ny;none", "+49 301 234", "192.168.100.101", "1.5"] {
             assert_eq!(warnings(cells), "", "{cells}");
         }
+        let quoted = super::super::tests::warnings("a;it's $x\nx;1,5\n", &ReadOptions::default());
+        assert!(quoted[0].contains("--type 'it'\\''s $x'=number"), "{quoted:?}");
     }
 
     #[test]
