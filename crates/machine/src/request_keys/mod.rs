@@ -15,7 +15,8 @@ use crate::{
 };
 
 // These values determine replicated state. Changing one requires a new level.
-const DEFAULT_SECONDS: u64 = 24 * 3600;
+/// The lifetime of a key, unless a setting overrides it.
+pub const DEFAULT_SECONDS: u64 = 24 * 3600;
 const DEFAULT_BYTES_MAX: u64 = 1 << 30;
 const DELETIONS_PER_KEY: usize = 16;
 const DELETIONS_PER_TICK: usize = 512;

@@ -1,14 +1,26 @@
 //! Rejects unknown keys while this cluster has another cluster's writes without their keys.
 
+use std::collections::BTreeMap;
+
 use super::model::{Cursor, Pauses};
 use crate::migration::model::import::PlanMigration;
-use crate::{Catalog, ClusterId, Feature, Machine, Setting, TimeMs};
+use crate::{Catalog, ClusterId, Feature, Machine, Setting, Stage, Subject, TimeMs};
+
+fn is_current(sources: &Pauses, now: TimeMs) -> bool {
+    sources.values().any(|until| now < *until)
+}
+
+fn extend(pauses: &mut BTreeMap<String, Pauses>, application: &str, source: ClusterId, until: TimeMs) {
+    let sources = pauses.entry(application.to_owned()).or_default();
+    let end = sources.entry(source).or_insert(until);
+    *end = until.max(*end);
+}
 
 impl Machine {
     /// Returns whether new keys are rejected for an application or, given `None`, for any application.
     pub(super) fn are_keys_paused(&self, application: Option<&str>) -> bool {
         let pauses = &self.catalog.key_pauses;
-        let is_current = |sources: &Pauses| sources.values().any(|until| self.time() < *until);
+        let is_current = |sources: &Pauses| is_current(sources, self.time());
         self.are_all_keys_paused()
             || match application {
                 Some(name) => pauses.get(name).is_some_and(is_current),
@@ -30,6 +42,18 @@ impl Machine {
         }
     }
 
+    /// Returns the pauses for a cluster that takes over from this one. That cluster does not continue this one's migrations.
+    pub(super) fn pauses_to_hand_over(&self) -> BTreeMap<String, Pauses> {
+        let (catalog, now) = (&self.catalog, self.time());
+        let mut pauses = (*catalog.key_pauses).clone();
+        pauses.retain(|_, sources| is_current(sources, now));
+        let plans = catalog.migrations().map(|(.., migration)| &migration.plan);
+        for plan in plans.filter(|plan| catalog.leaves_keys_behind(plan)) {
+            extend(&mut pauses, &plan.application, plan.cluster, catalog.key_expiry(now));
+        }
+        pauses
+    }
+
     /// Ends the pauses that wait for the keys of `source`, which a takeover has copied, and adopts that cluster's own pauses.
     pub(super) fn take_over_pauses(&mut self, source: ClusterId, copied: &Cursor) {
         if copied.is_paused {
@@ -49,6 +73,12 @@ impl Machine {
 }
 
 impl Catalog {
+    /// Returns the applications that reject new keys because a migration has ended without a cutover.
+    pub fn applications_with_paused_keys(&self, now: TimeMs) -> impl Iterator<Item = &str> {
+        let paused = self.key_pauses.iter().filter(move |(_, it)| is_current(it, now));
+        paused.map(|(application, _)| application.as_str())
+    }
+
     /// Pauses the keys of a migration's application for one key lifetime, because the migration ends without a cutover.
     pub(crate) fn pause_keys_after_stop(&mut self, plan: &PlanMigration, now: TimeMs) {
         self.retain_key_pauses(|_, until| now < until);
@@ -66,6 +96,22 @@ impl Catalog {
         }
     }
 
+    /// Pauses the keys of the migrations that were stopped before the level supported keys, because their sources may have had some.
+    pub(crate) fn pause_keys_after_raise(&mut self, now: TimeMs) {
+        let aborted = self.changes.values().filter(|change| change.stage == Stage::Aborted);
+        let stopped = aborted.filter_map(|change| {
+            let Subject::Migration(migration) = &change.subject else {
+                return None;
+            };
+            Some((migration.plan.clone(), self.key_expiry(change.history.last()?.time)))
+        });
+        for (plan, until) in Vec::from_iter(stopped) {
+            if now < until && self.leaves_keys_behind(&plan) && self.applications.contains_key(&plan.application) {
+                self.pause_keys(&plan.application, plan.cluster, until);
+            }
+        }
+    }
+
     fn leaves_keys_behind(&self, plan: &PlanMigration) -> bool {
         self.has(Feature::RequestKeys) && plan.follow && !plan.is_for_topics()
     }
@@ -75,9 +121,7 @@ impl Catalog {
         if self.setting(Setting::IdempotencyKeysPaused) == Some(0) {
             self.cluster.settings.remove(&Setting::IdempotencyKeysPaused);
         }
-        let sources = self.key_pauses.entry(application.to_owned()).or_default();
-        let end = sources.entry(source).or_insert(until);
-        *end = until.max(*end);
+        extend(&mut self.key_pauses, application, source, until);
     }
 
     fn retain_key_pauses(&mut self, is_retained: impl Fn(ClusterId, TimeMs) -> bool) {

@@ -37,7 +37,7 @@ impl Machine {
         *cursor = Cursor {
             time: self.time(),
             is_paused: self.are_all_keys_paused(),
-            pauses: (*self.catalog.key_pauses).clone(),
+            pauses: self.pauses_to_hand_over(),
             takeovers,
             next_number,
             remaining: Some(summary.next_number.saturating_sub(next_number)),

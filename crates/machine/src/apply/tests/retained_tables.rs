@@ -27,7 +27,7 @@ impl Run {
         change
     }
 
-    fn finalize_tables(&mut self, version: u32, tables: &[(&str, u16)]) {
+    pub(super) fn finalize_tables(&mut self, version: u32, tables: &[(&str, u16)]) {
         let change = self.brought_in(version, tables);
         // A first installation cannot be reverted, so it needs no finalization.
         if version > 1 {

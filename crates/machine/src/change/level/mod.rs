@@ -98,6 +98,9 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
     let from = catalog.cluster.level;
     let had_fingerprints = catalog.has(Feature::UniqueValues);
     catalog.cluster.level = level;
+    if level == Feature::RequestKeys.level() {
+        catalog.pause_keys_after_raise(time);
+    }
     if !had_fingerprints && catalog.has(Feature::UniqueValues) {
         crate::tables::indexes::rescan_incomplete(catalog, time);
     }

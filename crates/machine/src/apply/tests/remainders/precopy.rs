@@ -401,6 +401,39 @@ fn cutover_transfers_pauses_of_other_clusters() {
     }
 }
 
+/// Starts to follow cluster 9, without keeping the application from serving.
+fn follow_third_cluster(run: &mut Run) -> ChangeId {
+    let plan = PlanMigration {
+        cluster: ClusterId(9),
+        ..fixtures::plan(vec![fixtures::table("fired", "fired")])
+    };
+    fixtures::planned(run.control(Body::PlanMigration(plan)))
+}
+
+#[test]
+fn cutover_from_a_follower_pauses_new_keys() {
+    let mut it = Cutover::new(json!([]));
+    follow_third_cluster(&mut it.source.run);
+    it.open();
+    assert!(is_paused(&mut it.target.run, "notes"));
+}
+
+#[test]
+fn raise_pauses_keys_of_stopped_migration() {
+    for (hours, expected) in [(1, true), (25, false)] {
+        let mut run = Run::at(Level(3));
+        run.finalize_tables(1, &[("fired", 1)]);
+        let migration = follow_third_cluster(&mut run);
+        run.step(migration, crate::Step::Abort);
+        run.time += hours * 3_600_000;
+        for node in run.machine.catalog_mut().cluster.nodes.values_mut() {
+            node.level_max = Level(4);
+        }
+        run.control(Body::RaiseLevel(Level(4)));
+        assert_eq!(is_paused(&mut run, "notes"), expected);
+    }
+}
+
 fn is_paused(run: &mut Run, application: &str) -> bool {
     let mut request = crate::apply::tests::request_keys::keyed(&run.machine.applied().to_string(), "a b");
     request.application = application.to_owned();
