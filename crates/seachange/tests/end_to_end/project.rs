@@ -2,9 +2,10 @@
 
 use crate::binary::{CommandLine, app, assert_mentions, cluster};
 use crate::served::json_of;
+use crate::wait::until;
 
 const OBJECTS: &str = "\
-[settings]\nstream-retain-hours = '30d'\n\
+[settings]\nstream-retain-hours = '30d'\nidempotency-key-seconds = 100000\nidempotency-keys-paused = 1\n\
 [topics.t]\npartitions = 2\nconfig = { retention.ms = 9000 }\n\
 [collections.c]\nexpire_after_ms = 8000\nindexes = [{ name = 'n', fields = ['a/b'], unique = true }]\n\
 [roles.r]\ngrants = ['read counter', 'see']\nholders = ['ada']\n";
@@ -31,6 +32,8 @@ async fn destructive_changes_need_the_flag() {
     for (old, new) in [
         ("", ""),
         ("30d", "7d"),
+        ("100000", "100"),
+        ("paused = 1", "paused = 0"),
         ("9000", "90"),
         ("8000", "80"),
         ("true", "false"),
@@ -47,8 +50,13 @@ async fn destructive_changes_need_the_flag() {
         );
         line.ok(&["diff", path, token]);
     }
-    std::fs::write(path, "[topics.first]\n[topics.t]\npartitions = 1").unwrap();
-    line.error(6, "blocked", &["apply", path, token]);
+    for refused in [
+        "[topics.t]\npartitions = 1",
+        "[roles.r]\ngrants = ['administer']\nholders = ['anonymous']",
+    ] {
+        std::fs::write(path, format!("[topics.first]\n{refused}")).unwrap();
+        line.error(6, "blocked", &["apply", path, "--allow-destructive", token]);
+    }
     assert_eq!(line.json(&["topic", "list", token])["name"], "t");
 }
 
@@ -105,6 +113,8 @@ async fn previous_change_is_finalized_only_as_declared() {
     declare(2, "count", "");
     blocked("version 4");
     line.ok(&["change", "abort", "counter"]);
+    declare(4, "count", "");
+    assert_mentions(&line.run(&["diff", apply[1]]).out, &["was aborted"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,4 +136,53 @@ async fn concurrent_runs_both_succeed() {
         });
         line.ok(&["diff", path]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revert_during_a_run_is_respected() {
+    let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, root) = (CommandLine::of(&cluster), directory.path());
+    let apply = ["apply", root.to_str().unwrap()];
+    let project = "[applications.a]\npath = 'a'\nrehearse = 1\n[applications.b]\npath = 'b'";
+    std::fs::write(root.join("seachange.project.toml"), project).unwrap();
+    let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
+    let declare = |version: u32| {
+        for name in ["a", "b"] {
+            let manifest = manifest.replace("version = 1", &format!("version = {version}"));
+            let manifest = manifest.replace("\"counter\"", &format!("{name:?}"));
+            std::fs::create_dir_all(root.join(name)).unwrap();
+            std::fs::write(root.join(name).join("manifest.toml"), manifest).unwrap();
+            std::fs::copy(
+                app("counter-wat").join("counter.wasm"),
+                root.join(name).join("counter.wasm"),
+            )
+            .unwrap();
+        }
+    };
+    declare(1);
+    line.ok(&apply);
+    declare(2);
+    let mut running = line.follow(&apply);
+    running.until("planned");
+    line.ok(&["app", "upgrade", root.join("b").to_str().unwrap()]);
+    line.ok(&["change", "revert", "b"]);
+    // The rehearsal holds the run back until it has seen a command.
+    until(&environment::real::environment(), "the switch of a", || {
+        line.ok(&["send", "a", "count", "\"home\""]);
+        line.json(&["change", "show", "a"])["stage"] == "switched"
+    })
+    .await;
+    let ended = running.ended();
+    assert_eq!(ended.code, 6, "{}", ended.err);
+    assert_eq!(line.json(&["app", "show", "b"])["in_force"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recreated_collection_reports_its_documents() {
+    let ((cluster, _), file) = (cluster(1).await, tempfile::NamedTempFile::new().unwrap());
+    let (line, path) = (CommandLine::of(&cluster), file.path().to_str().unwrap());
+    line.ok(&["collection", "put", "c", "old", "{}"]);
+    line.ok(&["collection", "drop", "c"]);
+    std::fs::write(path, "[collections.c]\nexpire_after_ms = 1000").unwrap();
+    assert_mentions(&line.run(&["apply", path]).err, &["dropped collection"]);
 }

@@ -216,12 +216,22 @@ impl Package {
     /// # Errors
     /// The cluster rejected the request or did not respond.
     pub async fn plan(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
+        self.upload(admin).await?;
+        self.plan_uploaded(admin, options).await
+    }
+
+    /// Uploads the code that this version needs.
+    pub(crate) async fn upload(&self, admin: &Admin) -> anyhow::Result<()> {
         if self.contract()?.programs().next().is_some() {
             install_transform(admin).await?;
         }
         if let PackagedCode::Module(module) = &self.code {
             admin.upload_module(module.clone()).await.map_err(explain_plan)?;
         }
+        Ok(())
+    }
+
+    pub(crate) async fn plan_uploaded(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
         let planned = admin.plan(&self.request(options)).await;
         Ok(planned.map_err(|failed| self.rejection(failed, explain_plan))?.change)
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer};
 use super::Target;
 use super::difference::Difference;
 use super::file::text_of;
+use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
 use crate::commands::apps::change::finalization_findings;
@@ -17,6 +18,8 @@ use crate::commands::apps::change_progress::{OutputMode, Watch, stuck};
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::{dry_run, rehearsal, repeated};
 
+/// One concurrent deployment invalidates at most a comparison for each of its stages.
+const COMPARISONS_MAX: usize = 10;
 const REVERTED: &str = "is not deployed again. Release a fix with a higher version, or use `seachange app upgrade`";
 
 #[derive(Default, Deserialize)]
@@ -55,7 +58,7 @@ pub(super) async fn compare<'a>(
 ) -> anyhow::Result<Option<Difference<'a>>> {
     let progress = |app: &Option<ApplicationInfo>| app.as_ref().map(|it| (it.in_force, it.change, it.reversible));
     // The checks are several requests, which are consistent only if no other deployment advances meanwhile.
-    loop {
+    for _ in 0..COMPARISONS_MAX {
         let package = Package::read(&directory.join(&declared.path), declared.native)?;
         let app = find_app(name, target).await?;
         let compared = compare_with(app.as_ref(), name, declared, package, target).await;
@@ -63,6 +66,8 @@ pub(super) async fn compare<'a>(
             return compared;
         }
     }
+    let what = format!("nothing was changed, because other deployments keep changing {name}");
+    Err(CliError::failed(what, "Repeat the command when they have ended.").into())
 }
 
 async fn find_app(name: &str, target: &Target<'_>) -> anyhow::Result<Option<ApplicationInfo>> {
@@ -98,15 +103,20 @@ async fn compare_with<'a>(
                 return competing_change(name, target).await;
             }
             Some(AlreadyDeployed::InProgress(change)) => return Ok(resume(*change, options, difference, target).await),
-            None if app.removed.is_some() => {
-                return Ok(difference.blocked("it was removed. To serve it again, use `seachange app install`"));
-            }
-            None if was_reverted(app, version) => {
-                return Ok(difference.blocked(format!("version {version} was reverted, and {REVERTED}")));
-            }
-            None => previous = app.reversible,
+            None => match withdrawal(app, version) {
+                Some(reason) => return Ok(difference.blocked(reason)),
+                None => previous = app.reversible,
+            },
         }
     }
+    let mut changes = admin.changes().await?.changes.into_iter();
+    let aborted = changes.rfind(|it| it.application == name && it.to == version && it.stage == Stage::Aborted);
+    difference.warnings.extend(aborted.map(|it| {
+        format!(
+            "change {} to version {version} was aborted. If you rejected that version, withdraw it from the project",
+            it.id
+        )
+    }));
     check(&package, &options, previous.is_some(), &mut difference, target).await?;
     if let Some(id) = previous.filter(|_| difference.blockers.is_empty()) {
         declared
@@ -149,6 +159,7 @@ async fn plan(
 ) -> anyhow::Result<u64> {
     let admin = &target.admin;
     if let Some(id) = previous {
+        require_not_withdrawn(package, target).await?;
         if let Err(error) = admin.finalize(id, None).await
             && !admin.change(id).await.is_ok_and(|it| it.stage == Stage::Finalized)
         {
@@ -156,7 +167,9 @@ async fn plan(
         }
         dry_run::require(admin, package, options, target.environment).await?;
     }
-    package.plan(admin, options).await
+    package.upload(admin).await?;
+    require_not_withdrawn(package, target).await?;
+    package.plan_uploaded(admin, options).await
 }
 
 async fn check(
@@ -225,9 +238,24 @@ fn warn_if_unconfirmed(change: &ChangeRecord, target: &Target<'_>) {
     }
 }
 
-/// Only a revert makes a lower version active again.
-fn was_reverted(app: &ApplicationInfo, version: u32) -> bool {
-    app.in_force.is_some_and(|active| active < version) && app.history.iter().any(|it| it.version == version)
+/// Describes the removal or revert that a deployment of `version` would undo.
+fn withdrawal(app: &ApplicationInfo, version: u32) -> Option<String> {
+    if app.removed.is_some() {
+        return Some("it was removed. To serve it again, use `seachange app install`".to_owned());
+    }
+    // Only a revert makes a lower version active again.
+    let is_lower = app.in_force.is_some_and(|active| active < version);
+    (is_lower && app.history.iter().any(|it| it.version == version))
+        .then(|| format!("version {version} was reverted, and {REVERTED}"))
+}
+
+/// Repeats that check, because the earlier changes of a run can take long enough for another run's version to be reverted.
+async fn require_not_withdrawn(package: &Package, target: &Target<'_>) -> anyhow::Result<()> {
+    let (name, version) = (&package.manifest.application, package.manifest.version);
+    match find_app(name, target).await?.and_then(|app| withdrawal(&app, version)) {
+        Some(reason) => Err(CliError::new(Exit::Blocked, format!("application {name}: {reason}"), "").into()),
+        None => Ok(()),
+    }
 }
 
 async fn wait(change: u64, target: &Target<'_>) -> anyhow::Result<ChangeRecord> {

@@ -1,5 +1,6 @@
 //! The collections of a project. A declaration has all rules of its collection.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use serde_json::value::RawValue;
 use super::Target;
 use super::difference::{Difference, is_lower};
 use super::file::{invalid, read_text};
-
+use crate::cli::output;
 use crate::commands::documents::api::Collection;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -84,16 +85,21 @@ pub(super) async fn compare<'a>(
         Err(client::Error::Problem(problem)) if problem.status < 500 => return Ok(difference.blocked(&problem.detail)),
         Err(error) => return Err(error.into()),
     }
+    let mut reported = BTreeSet::from_iter(difference.warnings.clone());
     Ok(difference.with_work(async move {
-        while !collection
-            .set_rules(body.clone(), shortens_expiry)
-            .await?
-            .json::<CollectionChanged>()?
-            .done
-        {
+        loop {
+            let response = collection.set_rules(body.clone(), shortens_expiry).await?;
+            // The dry run cannot see the documents of a dropped collection, for example.
+            for warning in response.json::<Findings>()?.warnings {
+                if reported.insert(warning.clone()) {
+                    output::progress(format!("warning: collection {name}: {warning}"));
+                }
+            }
+            if response.json::<CollectionChanged>()?.done {
+                return Ok(());
+            }
             target.environment.sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     }))
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::wire::RoleRecord;
-use machine::Grant;
 use machine::manifest::is_name;
+use machine::{ANONYMOUS, Grant, Right};
 use serde::Deserialize;
 
 use super::Target;
@@ -93,7 +93,12 @@ impl Declaration {
         if let Some(reason) = self.obstacle(name, current, sets_grants) {
             return difference.blocked(reason);
         }
-        let holders = changes(&old_holders, self.holders.as_ref().unwrap_or(&old_holders));
+        let new_holders = self.holders.as_ref().unwrap_or(&old_holders);
+        let administers = |grant: &String| grant.parse::<Grant>().is_ok_and(|it| it.right == Right::Administer);
+        if new_holders.contains(ANONYMOUS) && grants.iter().any(administers) {
+            return difference.blocked("anonymous clients cannot be administrators");
+        }
+        let holders = changes(&old_holders, new_holders);
         for (noun, items) in [("grant", &changes(&old_grants, &grants)), ("holder", &holders)] {
             for (item, is_added) in items {
                 difference.add(

@@ -1,6 +1,7 @@
 //! The cluster-wide settings of a project.
 
 use machine::Setting;
+use machine::request_keys::DEFAULT_SECONDS;
 
 use super::Target;
 use super::difference::{Difference, is_lower};
@@ -37,12 +38,15 @@ pub(super) async fn compare<'a>(
             );
             // Without a cluster-wide value, a node's flag may retain everything.
             let [before, after] = [current.value, Some(value)].map(|limit| limit.filter(|it| *it > 0));
+            let ends_pauses = Setting::named(name) == Some(Setting::IdempotencyKeysPaused) && value == 0;
+            let shortens_keys = Setting::named(name) == Some(Setting::IdempotencyKeySeconds)
+                && value < current.value.unwrap_or(DEFAULT_SECONDS);
             difference.add(
                 format!(
                     "{} -> {value}",
                     current.value.map_or("unset".to_owned(), |it| it.to_string())
                 ),
-                is_retention && is_lower(before, after),
+                is_retention && is_lower(before, after) || ends_pauses || shortens_keys,
             );
         }
         differences.extend(
