@@ -2,7 +2,7 @@
 //! rows, and waits.
 
 use client::wire::{HealthCode, NodeProblem, NodeStatus, Role};
-use machine::{Catalog, LeaderWait, LeaderWaitKind, Stage};
+use machine::{Catalog, LeaderWait, LeaderWaitKind, Setting, Stage};
 
 use super::expiry;
 use crate::service::Api;
@@ -15,10 +15,7 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
         notices.extend(waiting_changes(api, &catalog));
         notices.extend(unreadable_rows(&catalog));
         if api.cluster.rejects_keys() && catalog.serves() {
-            notices.push(NodeProblem::new(
-                HealthCode::IdempotencyKeysRejected,
-                "requests with a new Idempotency-Key are rejected".to_owned(),
-            ));
+            notices.push(rejected_keys(api, &catalog));
         }
         notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));
     }
@@ -31,6 +28,19 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
         notices.push(NodeProblem::new(HealthCode::JwtKeysMissing, cause));
     }
     notices
+}
+
+fn rejected_keys(api: &Api, catalog: &Catalog) -> NodeProblem {
+    let paused = Vec::from_iter(catalog.applications_with_paused_keys(api.now().log)).join(", ");
+    let reason = if catalog.setting(Setting::IdempotencyKeysPaused) == Some(1) {
+        "idempotency-keys-paused is 1".to_owned()
+    } else if paused.is_empty() {
+        "the stored keys have reached their size limit".to_owned()
+    } else {
+        format!("a migration of {paused} has ended without a cutover")
+    };
+    let cause = format!("requests with a new Idempotency-Key are rejected, because {reason}");
+    NodeProblem::new(HealthCode::IdempotencyKeysRejected, cause)
 }
 
 /// Returns the blockers of the running membership and TLS changes. Other kinds have separate findings.

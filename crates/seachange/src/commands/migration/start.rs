@@ -7,7 +7,7 @@ use machine::DOCUMENTS;
 
 use super::remote::Remote;
 use super::source::{self, Source};
-use super::{StartArguments, collections, compat, control, estimate, kafka, show};
+use super::{StartArguments, collections, compat, control, estimate, kafka, request_keys, show};
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
 use crate::cli::output;
@@ -151,6 +151,7 @@ impl StartArguments {
                 control::notify_source(&admin, &details, remote, &environment).await?;
             }
             control::check_outcome(&details)?;
+            request_keys::warn_after_copy(&details, remote.cluster_at(&admin, &self.from), &environment).await;
         }
         Ok(())
     }

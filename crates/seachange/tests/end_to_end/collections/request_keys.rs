@@ -41,3 +41,32 @@ async fn keyed_writes_are_applied_once() {
     assert_eq!(full.json::<Value>().unwrap()["reason"], "idempotency_keys_full");
     assert_eq!((full.status, node.json("GET", "/orders", "").await.0), (503, 404));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uncopied_keys_are_reported() {
+    let ((source, environment), (target, _)) = tokio::join!(cluster(1), cluster(1));
+    let (line, from) = (crate::binary::CommandLine::of(&target), source.addresses().remove(0));
+    let write = async |cluster, headers: &[(&str, &str)]| {
+        let node = Node::first(cluster, &environment);
+        node.request("POST", "/orders/documents", headers, "{}").await.status
+    };
+    let (copy, keyed) = (
+        ["migrate", "start", "--from", &from, "--app", "documents"],
+        [("idempotency-key", "a")],
+    );
+    for (headers, warns) in [(&[][..], false), (&keyed, true)] {
+        assert_eq!(write(&source, headers).await, 201);
+        let copied = line.run(&copy);
+        assert_eq!(
+            (copied.code, copied.err.contains("idempotency keys")),
+            (0, warns),
+            "{}",
+            copied.err
+        );
+    }
+
+    let following = line.json(&[&copy[..], &["--follow"]].concat())["id"].to_string();
+    line.ok(&["migrate", "stop", &following]);
+    assert_eq!(write(&target, &keyed).await, 503);
+    crate::binary::assert_mentions(&line.run(&["status"]).out, &["migration of documents"]);
+}
