@@ -83,6 +83,11 @@ impl<T: Clone, const N: usize> Watched<T, N> {
         state.value.clone()
     }
 
+    /// Returns whether the last reload has failed, so that [`Watched::get`] returns an outdated value.
+    pub fn is_outdated(&self) -> bool {
+        self.state.lock().last_error.is_some()
+    }
+
     fn reload(&self, state: &mut State<T, N>) -> Result<(), Error> {
         let bytes = read_all(&self.paths)?;
         if bytes != state.bytes {

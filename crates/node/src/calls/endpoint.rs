@@ -51,25 +51,42 @@ pub type EndpointMap = Arc<BTreeMap<String, Arc<Endpoint>>>;
 
 /// The source of a node's current endpoints.
 #[derive(Clone)]
-pub struct Endpoints(pub Arc<dyn Fn() -> EndpointMap + Send + Sync>);
+pub struct Endpoints {
+    pub current: Arc<dyn Fn() -> EndpointMap + Send + Sync>,
+    /// Whether the last call of `current` has returned earlier endpoints, because their file has become unusable.
+    pub is_outdated: Arc<dyn Fn() -> bool + Send + Sync>,
+}
 
 impl Default for Endpoints {
     fn default() -> Self {
-        Endpoints(Arc::new(EndpointMap::default))
+        Endpoints::fixed(EndpointMap::default())
     }
 }
 
 impl Endpoints {
+    /// Returns a source whose endpoints never change.
+    #[must_use]
+    pub fn fixed(endpoints: EndpointMap) -> Endpoints {
+        Endpoints {
+            current: Arc::new(move || endpoints.clone()),
+            is_outdated: Arc::new(|| false),
+        }
+    }
+
     /// Returns an endpoint if the application may call it.
     pub(crate) fn get(&self, name: &str, application: &str) -> Option<Arc<Endpoint>> {
-        let endpoint = self.0().get(name).cloned();
+        let endpoint = (self.current)().get(name).cloned();
         endpoint.filter(|endpoint| endpoint.applications.contains(application))
     }
 
     /// Explains why the application may not call an endpoint, as a clause about this node.
     pub(crate) fn obstacle(&self, name: &str, application: &str) -> Option<String> {
-        match (self.0().contains_key(name), self.get(name, application)) {
+        match ((self.current)().contains_key(name), self.get(name, application)) {
             (_, Some(_)) => None,
+            (_, None) if (self.is_outdated)() => Some(format!(
+                "it cannot reload its --endpoints-file, and the previous version does not let {application} call {name}: \
+                 correct the error that its log reports"
+            )),
             (true, None) => Some(format!(
                 "its endpoint {name} does not list {application} under `applications`: correct its --endpoints-file"
             )),

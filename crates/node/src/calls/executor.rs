@@ -66,7 +66,7 @@ impl Executor {
     pub async fn run(self) {
         // A node without endpoints must still give up on calls at their deadlines.
         let state = &self.watch.state;
-        let is_needed = || !self.calls.endpoints.0().is_empty() || state.catalog().cluster.calls.is_used;
+        let is_needed = || !(self.calls.endpoints.current)().is_empty() || state.catalog().cluster.calls.is_used;
         state.changed.until(is_needed).await;
         let _clear = ClearOnDrop(&self.calls);
         let (jobs, mut due) = mpsc::unbounded_channel();

@@ -62,7 +62,12 @@ pub(super) fn open(path: Option<&Path>, environment: &Environment) -> Result<End
     } else {
         watched.with_interval(Duration::MAX)
     };
-    Ok(Endpoints(Arc::new(move || watched.get().0())))
+    let watched = Arc::new(watched);
+    let checked = watched.clone();
+    Ok(Endpoints {
+        current: Arc::new(move || (watched.get().current)()),
+        is_outdated: Arc::new(move || checked.is_outdated()),
+    })
 }
 
 /// Parses the text of an endpoints file. The paths in it are relative to `directory`.
@@ -92,8 +97,7 @@ pub fn parse(text: &str, directory: &Path, environment: &Environment) -> Result<
         let endpoint = endpoint.map_err(|reason| format!("endpoint {name}: {reason}"))?;
         endpoints.insert(name, Arc::new(endpoint));
     }
-    let endpoints = EndpointMap::new(endpoints);
-    Ok(Endpoints(Arc::new(move || endpoints.clone())))
+    Ok(Endpoints::fixed(EndpointMap::new(endpoints)))
 }
 
 impl Declaration {
@@ -161,7 +165,7 @@ mod tests {
     #[tokio::test]
     async fn invalid_files_are_rejected_without_quoting_secrets() {
         let (environment, directory) = (environment::real::environment(), tempfile::tempdir().unwrap());
-        let parse = |text: &str| parse(text, directory.path(), &environment).map(|endpoints| endpoints.0().len());
+        let parse = |text: &str| parse(text, directory.path(), &environment).map(|it| (it.current)().len());
         let table = |url: &str, rest: &str| format!("[a]\nurl = '{url}'\napplications = ['shop']\n{rest}");
         let local = "http://127.0.0.1:1/hunter2";
         assert_eq!(parse(&table(local, "")), Ok(1));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::binary::{CommandLine, app, assert_check, assert_mentions, program, start_cluster};
 use crate::served::{NodeProcess, json_of};
 use crate::signed::Certificates;
-use crate::wait::until;
+use crate::wait::{poll, until};
 
 const SECRET: &str = "hunter2";
 
@@ -421,6 +421,16 @@ async fn application_must_be_listed_by_the_endpoint() {
         &["calls_delayed", "does not list caller"],
     );
     assert_eq!(receiver.requests.lock().len(), 0);
+    let file = receiver.directory.path().join("caller.toml");
+    let valid = std::fs::read(&file).unwrap();
+    for (contents, expected) in [(&b"[receiver"[..], "cannot reload"), (&valid, "does not list caller")] {
+        std::fs::write(&file, contents).unwrap();
+        poll(&receiver.environment, async || {
+            let found = findings(cluster.nodes()[0].http()).await;
+            found.contains(expected).then_some(()).ok_or(found)
+        })
+        .await;
+    }
 
     let next = caller_version(2, |same| same);
     let upgrade = line.follow(&["app", "upgrade", "caller", next.path().to_str().unwrap()]);
