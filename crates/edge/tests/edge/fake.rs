@@ -746,6 +746,7 @@ impl Overview for Fake {
 impl Disks for Fake {
     fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
         Box::pin(async move {
+            self.fresh().await?;
             let state = self.state.lock();
             Ok(SnapshotListing {
                 cluster: state.catalog.cluster.id,

@@ -1,3 +1,4 @@
+use machine::ReadError;
 use serde_json::json;
 
 use crate::fake::Fake;
@@ -29,6 +30,16 @@ async fn snapshot_is_listed_and_read_in_chunks() {
     }
     let response = served.http.get("/v1/snapshots/10/files/snapshot?form=1").await;
     assert_eq!(response.problem(), (400, "malformed".into()));
+}
+
+#[tokio::test]
+async fn snapshot_waits_for_an_election() {
+    let served = serve(Fake::leading()).await;
+    let unconfirmed = |_| Err(ReadError::Unconfirmed("no leader is known".into()));
+    served.fake.state.lock().confirmations.extend((0..3).map(unconfirmed));
+    let response = served.http.post("/v1/snapshots", "").await;
+    assert_eq!(response.status, 200, "{}", response.text());
+    assert!(served.fake.state.lock().confirmations.is_empty());
 }
 
 #[tokio::test]
