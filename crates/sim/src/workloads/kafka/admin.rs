@@ -113,10 +113,12 @@ async fn narrow(context: &Context, secret: &str) -> anyhow::Result<i32> {
         deleted.first().context("DeleteAcls found nothing")?.0.code,
     )?;
     // This catches the node up, whereas Metadata may be stale.
-    accept(
-        "DescribeAcls",
-        broker.call(&DescribeAcls { filter: acl(Read) }).await?.outcome.code,
-    )?;
+    let remaining = broker.call(&DescribeAcls { filter: acl(Read) }).await?;
+    accept("DescribeAcls", remaining.outcome.code)?;
+    // The broker closes the connection of a principal without any permission.
+    if remaining.resources.is_empty() {
+        return Ok(0);
+    }
     authenticate(&mut broker, &name, &token.token).await?;
     let request = Metadata {
         topics: Some(vec![TOPIC.into()]),

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use client::{HttpRequest, HttpResponse};
-use machine::Feature;
+use client::{Admin, HttpRequest, HttpResponse};
+use machine::{Feature, Setting};
 use parking_lot::Mutex;
 
 use super::clusters::Clusters;
@@ -14,6 +14,7 @@ pub(super) const HEADER: &str = "idempotency-key";
 /// The number of the latest commands that are repeated after each step, besides the first one.
 const REPEATED: usize = 6;
 const REPLAYED: &str = "a retry with an idempotency key returns the original reply";
+const PAUSED: &str = "the target of a stopped migration does not apply the source's request again";
 
 #[derive(Default)]
 pub(super) struct RequestKeys {
@@ -63,5 +64,16 @@ impl RequestKeys {
         }
         self.is_supported.store(true, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+/// Checks that `target` rejects the retry of a request whose write it has copied without the key.
+pub(super) async fn verify_pause(clusters: &Clusters<'_>, target: &Admin, retry: &HttpRequest) -> Result<(), Finding> {
+    loop {
+        match target.http().send_once(retry).await {
+            Ok(response) => return Err((PAUSED, format!("{}: status {}", retry.path, response.status))),
+            Err(error) if error.to_string().contains(Setting::IdempotencyKeysPaused.name()) => return Ok(()),
+            Err(error) => clusters.tolerate(retry, error).await?,
+        }
     }
 }

@@ -15,6 +15,7 @@ use seachange::commands::apps::package::{Package, PlanOptions};
 
 use super::application::{self, APPLICATION};
 use super::clusters::Clusters;
+use super::request_keys;
 use super::shop::{self, Mapping, application::APPLICATION as SHOP};
 use super::tickets::Tickets;
 use crate::operator;
@@ -434,13 +435,19 @@ impl<'c> Operator<'c> {
             request.header("content-type", "application/octet-stream")
         };
         let (original, divergent) = (put(1), put(2));
-        context.retry(|| source.http().send(&original)).await;
+        let keyed = self.clusters.keys.is_supported();
+        let keyed = keyed.then(|| original.clone().header(request_keys::HEADER, DIVERGENT_KEY));
+        let original = keyed.as_ref().unwrap_or(&original);
+        context.retry(|| source.http().send(original)).await;
         // A migration without events lets the target accept commands.
         let mut request = self.request("bench", true);
         request.events = Some(false);
         let partial = self.restart(&request).await;
         self.excused.insert((1 - self.serving, partial));
         self.wait_until_following().await?;
+        if let Some(retry) = &keyed {
+            request_keys::verify_pause(self.clusters, target, retry).await?;
+        }
         // The changed row must be the only reason to reject the switch.
         let switch = self.switch_request();
         loop {
