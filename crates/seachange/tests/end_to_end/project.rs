@@ -143,13 +143,14 @@ async fn revert_during_a_run_is_respected() {
     let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
     let (line, root) = (CommandLine::of(&cluster), directory.path());
     let apply = ["apply", root.to_str().unwrap()];
-    let project = "[applications.a]\npath = 'a'\nrehearse = 1\n[applications.b]\npath = 'b'";
+    let project = "[applications.counter]\npath = 'counter'\nrehearse = 1\n[applications.later]\npath = 'later'";
     std::fs::write(root.join("seachange.project.toml"), project).unwrap();
     let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
     let declare = |version: u32| {
-        for name in ["a", "b"] {
+        for name in ["counter", "later"] {
             let manifest = manifest.replace("version = 1", &format!("version = {version}"));
-            let manifest = manifest.replace("\"counter\"", &format!("{name:?}"));
+            let manifest = manifest.replace("= \"counter\"", &format!("= {name:?}"));
+            let manifest = manifest.replace("counter.counted", &format!("{name}.counted"));
             std::fs::create_dir_all(root.join(name)).unwrap();
             std::fs::write(root.join(name).join("manifest.toml"), manifest).unwrap();
             std::fs::copy(
@@ -164,17 +165,17 @@ async fn revert_during_a_run_is_respected() {
     declare(2);
     let mut running = line.follow(&apply);
     running.until("planned");
-    line.ok(&["app", "upgrade", root.join("b").to_str().unwrap()]);
-    line.ok(&["change", "revert", "b"]);
+    line.ok(&["app", "upgrade", root.join("later").to_str().unwrap()]);
+    line.ok(&["change", "revert", "later"]);
     // The rehearsal holds the run back until it has seen a command.
-    until(&environment::real::environment(), "the switch of a", || {
-        line.ok(&["send", "a", "count", "\"home\""]);
-        line.json(&["change", "show", "a"])["stage"] == "switched"
+    until(&environment::real::environment(), "the switch of counter", || {
+        line.ok(&["send", "counter", "count", "\"home\""]);
+        line.json(&["change", "show", "counter"])["stage"] == "switched"
     })
     .await;
     let ended = running.ended();
     assert_eq!(ended.code, 6, "{}", ended.err);
-    assert_eq!(line.json(&["app", "show", "b"])["in_force"], 1);
+    assert_eq!(line.json(&["app", "show", "later"])["in_force"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
