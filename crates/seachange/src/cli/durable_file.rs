@@ -1,7 +1,9 @@
 //! Makes files that the CLI writes durable before a command reports success.
 
-use std::fs::File;
-use std::io;
+use std::fs::{File, Metadata};
+use std::io::{self, Seek};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use environment::real::RealDisk;
@@ -42,34 +44,42 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Starts a file with the permissions of the one that it replaces. A symbolic link stays, and its target is replaced.
+    /// Starts a file with the permissions and, if possible, the owner of the one that it replaces. A symbolic link stays, and its
+    /// target is replaced.
     ///
     /// # Errors
     /// The file's directory is not writable.
     pub fn create(path: &Path) -> io::Result<Replacement> {
-        let in_place = || {
-            let (file, path) = (File::create(path)?, path.to_owned());
-            Ok(Replacement {
-                file,
-                path,
-                partial: None,
-            })
-        };
         let Some(target) = replaceable_target(path)? else {
-            return in_place();
+            // The descriptor of a redirected stream can already have contents.
+            let file = File::options().append(path.is_file()).write(true).open(path)?;
+            return Ok(Replacement {
+                file,
+                path: path.to_owned(),
+                partial: None,
+            });
         };
+        let existing = target.metadata().ok();
         // Unlike the default for temporary files, this creates the file with the usual permissions.
-        let create = |partial: &Path| File::options().write(true).create_new(true).open(partial);
+        let create = |partial: &Path| File::options().read(true).write(true).create_new(true).open(partial);
         let mut names = tempfile::Builder::new();
-        let partial = names.prefix("seachange-").suffix(".partial");
-        let (file, partial) = match partial.make_in(target.parent().unwrap_or(&target), create) {
-            // A link can lead to a writable file in a directory that is not writable.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && path.is_symlink() => return in_place(),
-            created => created?.into_parts(),
+        names.prefix("seachange-").suffix(".partial");
+        let partial = match names.make_in(target.parent().unwrap_or(&target), create) {
+            // A writable file can be in a directory that is not writable.
+            Err(error) if forbids_rename(&error) && File::options().write(true).open(&target).is_ok() => {
+                names.tempfile()?
+            }
+            created => {
+                let partial = created?;
+                if let Some(existing) = existing {
+                    // Only a privileged user may give a file away.
+                    let _ = fchown(partial.as_file(), Some(existing.uid()), Some(existing.gid()));
+                    partial.as_file().set_permissions(existing.permissions())?;
+                }
+                partial
+            }
         };
-        if let Ok(existing) = target.metadata() {
-            file.set_permissions(existing.permissions())?;
-        }
+        let (file, partial) = partial.into_parts();
         Ok(Replacement {
             file,
             path: target,
@@ -89,23 +99,51 @@ impl Replacement {
         self.partial.is_some()
     }
 
-    /// Gives the file its name, and makes it durable.
+    /// Gives the file its name, and makes it durable. If the existing file cannot be replaced, it is overwritten instead.
     ///
     /// # Errors
     /// The disk failed.
-    pub fn complete(self) -> io::Result<()> {
+    pub fn complete(mut self) -> io::Result<()> {
         if let Some(partial) = self.partial {
             self.file.sync_all()?;
-            partial.persist(&self.path)?;
+            match partial.persist(&self.path) {
+                Err(failed) if forbids_rename(&failed.error) => {
+                    let mut target = File::options().write(true).truncate(true).open(&self.path)?;
+                    self.file.rewind()?;
+                    io::copy(&mut self.file, &mut target)?;
+                    self.file = target;
+                }
+                renamed => renamed?,
+            }
         }
         sync(&self.file, &self.path)
     }
 }
 
+/// Returns whether a file may still be writable in place, as in a sticky or read-only directory, or as a bind mount.
+fn forbids_rename(error: &io::Error) -> bool {
+    use io::ErrorKind::{CrossesDevices, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+    [CrossesDevices, PermissionDenied, ReadOnlyFilesystem, ResourceBusy].contains(&error.kind())
+}
+
+/// Returns whether a path such as `/dev/stdout` leads to the descriptor of the standard output.
+#[must_use]
+pub fn is_standard_output(path: &Path) -> bool {
+    let id = |metadata: io::Result<Metadata>| metadata.map(|it| (it.dev(), it.ino())).ok();
+    let own = id(io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(|it| File::from(it).metadata()));
+    own.is_some() && own == id(path.metadata()) && matches!(replaceable_target(path), Ok(None))
+}
+
 /// Follows symbolic links. Returns `None` for a pipe, a device or an open descriptor such as `/dev/stdout`.
 fn replaceable_target(path: &Path) -> io::Result<Option<PathBuf>> {
-    if path.metadata().is_ok_and(|existing| !existing.is_file()) {
-        return Ok(None);
+    match path.metadata() {
+        Ok(existing) if !existing.is_file() => return Ok(None),
+        // The kernel can refuse to follow a link that it lets us read (`fs.protected_symlinks`).
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(_) | Err(_) => {}
     }
     let mut path = std::path::absolute(path)?;
     for _ in 0..LINKS_MAX {
@@ -160,8 +198,10 @@ mod tests {
         let (directory, unnamed) = (tempfile::tempdir().unwrap(), tempfile::tempfile().unwrap());
         let link = directory.path().join("stdout");
         std::os::unix::fs::symlink(format!("/proc/self/fd/{}", unnamed.as_raw_fd()), &link).unwrap();
+        (&unnamed).write_all(b"earlier ").unwrap();
         replace(&link, |mut file| file.write_all(b"rows")).unwrap();
-        assert_eq!(io::read_to_string(unnamed).unwrap(), "rows");
+        (&unnamed).rewind().unwrap();
+        assert_eq!(io::read_to_string(unnamed).unwrap(), "earlier rows");
     }
 
     #[test]

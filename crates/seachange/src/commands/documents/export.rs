@@ -79,7 +79,8 @@ impl Arguments {
         if skipped_files > 0 {
             text += &format!(", and skipped {}", counted(skipped_files, "file"));
         }
-        let Some(path) = &self.output else {
+        // A summary on the standard output would become a part of the export.
+        let Some(path) = self.output.as_ref().filter(|it| !durable_file::is_standard_output(it)) else {
             spool.write_to(std::io::stdout().lock())?;
             if !self.search.cluster.json {
                 output::progress(text);

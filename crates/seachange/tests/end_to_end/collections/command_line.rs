@@ -186,3 +186,13 @@ async fn import_isolates_rejected_rows() {
     line.ok(&["collection", "drop", "books", "--permanent"]);
     line.error(1, "unknown_table", &["collection", "count", "books"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_to_standard_output_has_no_summary() {
+    let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, link) = (CommandLine::of(&cluster), directory.path().join("stdout"));
+    line.ok(&["collection", "put", "c", "a", "{}"]);
+    std::os::unix::fs::symlink("/dev/stdout", &link).unwrap();
+    let exported = line.ok(&["collection", "export", "c", "--output", link.to_str().unwrap()]);
+    assert_eq!(exported, r#"{"_id":"a"}"#);
+}
