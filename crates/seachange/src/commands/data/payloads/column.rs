@@ -60,8 +60,7 @@ pub(super) struct Column {
     is_text_key: bool,
     /// Whether the column has the ids of documents, which cannot be numbers with an exponent.
     is_id: bool,
-    /// Whether the column has keys whose type is inferred.
-    is_inferred_key: bool,
+    is_key: bool,
     /// A description of the first key that differs from its cell, as `250` does from `250.0`.
     respelled_key: Option<String>,
     /// Whether a leading zero would make the column text.
@@ -123,7 +122,7 @@ impl Column {
             is_exempt: is_listed || specified.is_some(),
             is_text_key: is_open && is_key && found.text,
             is_id: is_open && is_key && options.types.is_collection(),
-            is_inferred_key: is_open && is_key,
+            is_key,
             respelled_key: None,
             is_inferred,
             has_leading_zero: false,
@@ -136,7 +135,7 @@ impl Column {
     /// Checks and records the JSON value of a cell, and returns its final form.
     pub fn accept(&mut self, mut value: String, cell: &str, line: u64) -> Result<String, String> {
         let is_number = value.starts_with(|it: char| it == '-' || it.is_ascii_digit());
-        if self.is_inferred_key && is_number && value != cell.trim() && self.respelled_key.is_none() {
+        if self.is_key && is_number && value != cell.trim() && self.respelled_key.is_none() {
             self.respelled_key = Some(format!("the key {} on line {line} is read as {value}", excerpt(cell)));
         }
         if !value.starts_with('"') && (self.is_text_key || self.is_id && value.contains(['e', 'E'])) {

@@ -533,6 +533,8 @@ mod tests {
         };
         assert!(warnings("code,n\n250.0,1\n", &options)[0].contains("--type code=text"));
         assert_eq!(warnings("code,n\n250,1.0\n", &options), [""; 0]);
+        let overrides = [("code".to_owned(), Override::Integer)].into();
+        assert!(warnings("code,n\n007,1\n", &ReadOptions { overrides, ..options })[0].contains("read as 7"));
     }
 
     #[test]
