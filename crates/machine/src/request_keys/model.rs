@@ -19,6 +19,8 @@ const KEY_BYTES: u64 = 128;
 
 /// The first byte of a cursor for client state that requests the number of keys. A released source responds with no rows.
 pub const COUNT_REQUEST: u8 = 0xf2;
+/// The name under which a cutover to a cluster below level 4 accepts the loss of the keys.
+pub const LOSS_NAME: &str = "idempotency-keys";
 
 /// The reply to the first request with a key.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::model::{Cursor, Pauses};
-use crate::migration::model::import::PlanMigration;
-use crate::{Catalog, ClusterId, Feature, Machine, Setting, Stage, Subject, TimeMs};
+use super::model::{Cursor, LOSS_NAME, Pauses};
+use crate::migration::model::import::{Migration, PlanMigration};
+use crate::{Catalog, ChangeEventKind, ClusterId, Feature, Machine, Setting, Stage, Subject, TimeMs};
 
 fn is_current(sources: &Pauses, now: TimeMs) -> bool {
     sources.values().any(|until| now < *until)
@@ -96,20 +96,34 @@ impl Catalog {
         }
     }
 
-    /// Pauses the keys of the migrations that were stopped before the level supported keys, because their sources may have had some.
+    /// Pauses the keys of the migrations that ended before the level supported keys, because their sources may have had some.
     pub(crate) fn pause_keys_after_raise(&mut self, now: TimeMs) {
-        let aborted = self.changes.values().filter(|change| change.stage == Stage::Aborted);
-        let stopped = aborted.filter_map(|change| {
-            let Subject::Migration(migration) = &change.subject else {
+        let ended = self.changes.values().filter_map(|change| {
+            let Subject::Migration(Migration { plan, .. }) = &change.subject else {
                 return None;
             };
-            Some((migration.plan.clone(), self.key_expiry(change.history.last()?.time)))
+            let lacks_keys = change.stage == Stage::Aborted
+                || change.stage == Stage::Finalized && self.has_excluded_keys_of(plan.cluster);
+            // A restore ends a migration without an event.
+            let last = change
+                .history
+                .last()
+                .filter(|it| it.kind == ChangeEventKind::MigrationStopped);
+            lacks_keys.then(|| (plan.clone(), self.key_expiry(last.map_or(now, |event| event.time))))
         });
-        for (plan, until) in Vec::from_iter(stopped) {
+        for (plan, until) in Vec::from_iter(ended) {
             if now < until && self.leaves_keys_behind(&plan) && self.applications.contains_key(&plan.application) {
                 self.pause_keys(&plan.application, plan.cluster, until);
             }
         }
+    }
+
+    /// Returns whether a takeover from `source` has accepted the loss of its keys.
+    fn has_excluded_keys_of(&self, source: ClusterId) -> bool {
+        self.changes.values().any(|change| {
+            matches!(&change.subject, Subject::Takeover(takeover)
+                if takeover.plan.cluster == source && takeover.plan.excluded.iter().any(|it| it == LOSS_NAME))
+        })
     }
 
     fn leaves_keys_behind(&self, plan: &PlanMigration) -> bool {

@@ -5,7 +5,7 @@ use client::wire::{MigrationStatus, TakeoverFinding, TakeoverFindingStatus};
 use environment::{Environment, timeout};
 use machine::log::codec::Codec;
 use machine::migration::model::topics::TOPICS;
-use machine::request_keys::model::COUNT_REQUEST;
+use machine::request_keys::model::{COUNT_REQUEST, LOSS_NAME};
 use machine::{ClientStatePage, Feature};
 
 use super::control::NOTIFY_TIME_MAX;
@@ -64,14 +64,9 @@ pub(super) async fn uncopied(
 ) -> Option<TakeoverFinding> {
     let required = Feature::RequestKeys.level().0;
     destination.level().await.ok().filter(|it| it.level < required)?;
-    let message =
-        "the destination is below level 4, so idempotency keys stay behind, and requests with one will be rejected";
-    may_have_keys(source).await.then(|| {
-        finding(
-            "idempotency_keys",
-            TakeoverFindingStatus::Warning,
-            "idempotency-keys",
-            message,
-        )
-    })
+    let message = "the destination is below level 4, so idempotency keys stay behind, and requests with one will be rejected. \
+         Before you raise its level, wait until no client retries a request to the source";
+    may_have_keys(source)
+        .await
+        .then(|| finding("idempotency_keys", TakeoverFindingStatus::Warning, LOSS_NAME, message))
 }

@@ -6,6 +6,7 @@ use crate::calls;
 use crate::migration::model::journal::{ControlJournal, JournalStep};
 use crate::migration::model::precopy;
 use crate::migration::model::replication::{Replicate, ReplicationOptions};
+use crate::request_keys::model::LOSS_NAME;
 use crate::tables::model::timers::TIMER_TABLE;
 
 struct Cutover {
@@ -419,19 +420,59 @@ fn cutover_from_a_follower_pauses_new_keys() {
 }
 
 #[test]
-fn raise_pauses_keys_of_stopped_migration() {
-    for (hours, expected) in [(1, true), (25, false)] {
+fn raise_pauses_keys_of_ended_migration() {
+    let stop: fn(&mut Run, ChangeId) = |run, migration| drop(run.step(migration, crate::Step::Abort));
+    let restore: fn(&mut Run, ChangeId) = |run, _| *run = run.restored(1);
+    let switch: fn(&mut Run, ChangeId) = |run, _| end_by_takeover(run, &[]);
+    let exclude: fn(&mut Run, ChangeId) = |run, _| end_by_takeover(run, &[LOSS_NAME]);
+    let cases = [
+        (stop, 1, true),
+        (stop, 25, false),
+        (restore, 25, true),
+        (switch, 1, false),
+        (exclude, 1, true),
+        (exclude, 25, false),
+    ];
+    for (case, (end, hours, expected)) in cases.into_iter().enumerate() {
         let mut run = Run::at(Level(3));
         run.finalize_tables(1, &[("fired", 1)]);
         let migration = follow_third_cluster(&mut run);
-        run.step(migration, crate::Step::Abort);
+        end(&mut run, migration);
         run.time += hours * 3_600_000;
         for node in run.machine.catalog_mut().cluster.nodes.values_mut() {
             node.level_max = Level(4);
         }
         run.control(Body::RaiseLevel(Level(4)));
-        assert_eq!(is_paused(&mut run, "notes"), expected);
+        assert_eq!(is_paused(&mut run, "notes"), expected, "{case}");
     }
+}
+
+fn end_by_takeover(run: &mut Run, excluded: &[&str]) {
+    let migration = run.machine.catalog().migrations().next().unwrap().0;
+    run.machine.catalog_mut().changes.get_mut(&migration).unwrap().stage = Stage::Ready;
+    let change = fixtures::planned(run.control(Body::PlanTakeover(PlanTakeover {
+        from: vec!["source:1".into()],
+        cluster: ClusterId(9),
+        hold_ms: 5000,
+        excluded: excluded.iter().map(|it| it.to_string()).collect(),
+    })));
+    let fence = Index(0);
+    let carry = TakeoverStep::Carry {
+        time: run.machine.time(),
+        predecessors: BTreeSet::new(),
+        after: Bytes::new(),
+        rows: vec![],
+        all: true,
+    };
+    for step in [
+        TakeoverStep::Fenced { fence },
+        carry,
+        TakeoverStep::Open { fence, forced: true },
+    ] {
+        let decision = run.control(Body::StepTakeover(StepTakeover { change, step }));
+        assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
+    }
+    assert_eq!(run.machine.catalog().changes[&migration].stage, Stage::Finalized);
 }
 
 fn is_paused(run: &mut Run, application: &str) -> bool {

@@ -4,7 +4,7 @@ use client::wire::Retry;
 use client::{Admin, Error};
 use machine::log::codec::Codec;
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::request_keys::model::COUNT_REQUEST;
+use machine::request_keys::model::{COUNT_REQUEST, LOSS_NAME};
 use machine::{ClientStatePage, Feature};
 
 use super::Assessment;
@@ -33,6 +33,5 @@ pub(super) fn finding(assessment: Assessment<'_>, count: u64) -> Option<Finding>
     };
     let message = "the source's idempotency keys stay behind, and requests with Idempotency-Key will be rejected: raise the \
         cluster that takes over to level 4 first";
-    (count > 0)
-        .then(|| Finding::new("idempotency_keys", status, "idempotency-keys", message.to_owned()).with_count(count))
+    (count > 0).then(|| Finding::new("idempotency_keys", status, LOSS_NAME, message.to_owned()).with_count(count))
 }
