@@ -165,7 +165,7 @@ async fn revert_during_a_run_is_respected() {
     declare(2);
     let mut running = line.follow(&apply);
     running.until("planned");
-    line.ok(&["app", "upgrade", root.join("later").to_str().unwrap()]);
+    line.ok(&["app", "upgrade", "later", root.join("later").to_str().unwrap()]);
     line.ok(&["change", "revert", "later"]);
     // The rehearsal holds the run back until it has seen a command.
     until(&environment::real::environment(), "the switch of counter", || {
