@@ -25,7 +25,7 @@ pub(super) async fn report_pause(admin: &Admin, stopped: &MigrationStatus) {
 
 /// Warns that the destination of a finished copy would apply the retry of a request that its source has applied.
 ///
-/// The keys are not paused, because the source continues to serve, and the destination may have clients of its own.
+/// The keys are not paused, because the source continues to serve, and other clients may already use the destination.
 pub(super) async fn warn_after_copy(
     copy: &MigrationStatus,
     source: impl Future<Output = anyhow::Result<Admin>>,
