@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::model::{Cursor, LOSS_NAME, Pauses};
 use crate::migration::model::import::{Migration, PlanMigration};
-use crate::{Catalog, ChangeEventKind, ClusterId, Feature, Machine, Setting, Stage, Subject, TimeMs};
+use crate::{Catalog, ChangeEventKind, ChangeId, ClusterId, Feature, Machine, Setting, Stage, Subject, TimeMs};
 
 fn is_current(sources: &Pauses, now: TimeMs) -> bool {
     sources.values().any(|until| now < *until)
@@ -98,12 +98,12 @@ impl Catalog {
 
     /// Pauses the keys of the migrations that ended before the level supported keys, because their sources may have had some.
     pub(crate) fn pause_keys_after_raise(&mut self, now: TimeMs) {
-        let ended = self.changes.values().filter_map(|change| {
+        let ended = self.changes.iter().filter_map(|(id, change)| {
             let Subject::Migration(Migration { plan, .. }) = &change.subject else {
                 return None;
             };
             let lacks_keys = change.stage == Stage::Aborted
-                || change.stage == Stage::Finalized && self.has_excluded_keys_of(plan.cluster);
+                || change.stage == Stage::Finalized && !self.has_taken_over_keys(plan.cluster, *id);
             // A restore ends a migration without an event.
             let last = change
                 .history
@@ -118,11 +118,15 @@ impl Catalog {
         }
     }
 
-    /// Returns whether a takeover from `source` has accepted the loss of its keys.
-    fn has_excluded_keys_of(&self, source: ClusterId) -> bool {
-        self.changes.values().any(|change| {
+    /// Returns whether a takeover from `source` has followed a migration, without accepting the loss of keys.
+    fn has_taken_over_keys(&self, source: ClusterId, migration: ChangeId) -> bool {
+        let mut switched = self
+            .changes
+            .range(migration..)
+            .filter(|(_, it)| it.switch_index.is_some());
+        switched.any(|(_, change)| {
             matches!(&change.subject, Subject::Takeover(takeover)
-                if takeover.plan.cluster == source && takeover.plan.excluded.iter().any(|it| it == LOSS_NAME))
+                if takeover.plan.cluster == source && takeover.plan.excluded.iter().all(|it| it != LOSS_NAME))
         })
     }
 

@@ -425,7 +425,13 @@ fn raise_pauses_keys_of_ended_migration() {
     let restore: fn(&mut Run, ChangeId) = |run, _| *run = run.restored(1);
     let switch: fn(&mut Run, ChangeId) = |run, _| end_by_takeover(run, &[]);
     let exclude: fn(&mut Run, ChangeId) = |run, _| end_by_takeover(run, &[LOSS_NAME]);
+    let reopen: fn(&mut Run, ChangeId) = |run, _| {
+        let at = (run.machine.applied(), run.machine.time());
+        crate::migration::end_from(run.machine.catalog_mut(), ClusterId(9), at);
+    };
     let cases = [
+        (reopen, 1, true),
+        (reopen, 25, false),
         (stop, 1, true),
         (stop, 25, false),
         (restore, 25, true),
