@@ -205,8 +205,9 @@ impl Head<'_> {
             return Ok((Some(candidate), None));
         };
         let has_titles = self.has_titles_above(candidate)?;
+        let column = self.single_column_above(candidate)?;
         if !is_table {
-            return Ok((has_titles.then_some(candidate), None));
+            return Ok((has_titles.then_some(candidate), column.filter(|_| has_titles)));
         }
         let (row, types) = (&self.rows[first], &self.options.types);
         let has_data = (first + 1..=candidate).any(|at| self.is_data(at, row));
@@ -214,18 +215,18 @@ impl Head<'_> {
             || row.dialect.delimiter != self.rows[candidate].dialect.delimiter
             || types.field_names(&row.cells).iter().any(|name| types.has_field(name));
         Ok(if has_titles && !(has_data && is_like_header) {
-            let is_uncertain = has_data || self.may_be_single_column(first, candidate)?;
-            (Some(candidate), is_uncertain.then_some(first))
+            (Some(candidate), has_data.then_some(first).or(column))
         } else {
             (Some(first), (row.width() == 1).then_some(candidate))
         })
     }
 
-    /// Returns whether a title could be the header of one column of unquoted text, such as `Lovelace, Ada`.
-    fn may_be_single_column(&mut self, title: usize, header: usize) -> Result<bool, Unreadable> {
-        let has_number = self.row(header + 1)?.is_some_and(Row::has_number);
-        let is_adjacent = header == title + 1 && self.rows[title].has_content() && self.rows[title].cells.len() == 1;
-        Ok(is_adjacent && self.rows[header].dialect.is_padded && !has_number)
+    /// Returns the title that could be the header of one column of unquoted text, such as `Lovelace,Ada`. No cell can rule
+    /// that out, so only an empty row below the title does.
+    fn single_column_above(&mut self, header: usize) -> Result<Option<usize>, Unreadable> {
+        let data = self.next_filled(header + 1)?.unwrap_or(header + 1);
+        let title = self.rows[..header].iter().rposition(Row::has_content);
+        Ok(title.filter(|title| self.rows[*title].cells.len() == 1 && header - title <= data - header))
     }
 
     /// Returns whether there is good evidence that the rows above `header` are not data: a `sep=` line, an empty row

@@ -543,8 +543,16 @@ mod tests {
             format: Some(super::super::Format::Csv),
             ..ReadOptions::default()
         };
-        assert!(warnings("name\nSmith, Ada\nJones, Bob\n", &options)[0].contains("--header-line"));
-        assert_eq!(warnings("people\nname, age\nAda, 36\n", &options), [""; 0]);
+        for text in [
+            "name\nSmith, Ada\nJones, Bob\n",
+            "name\nSmith,Ada\nJones,Bob\n",
+            "name\r\r\nSmith,Ada\r\r\nJones,Bob\r\r\n",
+            "# people\nname\nSmith,Ada\nJones,Bob\n",
+            "address\nMain St, Springfield\nElm St, 12\n",
+        ] {
+            assert!(warnings(text, &options).concat().contains("--header-line"), "{text}");
+        }
+        assert_eq!(warnings("people\n\nname, age\nAda, 36\n", &options), [""; 0]);
     }
 
     #[test]
