@@ -3,7 +3,7 @@
 use std::fs::{File, Metadata};
 use std::io::{self, Seek};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use environment::real::RealDisk;
@@ -60,8 +60,16 @@ impl Replacement {
             });
         };
         let existing = target.metadata().ok();
-        // Unlike the default for temporary files, this creates the file with the usual permissions.
-        let create = |partial: &Path| File::options().read(true).write(true).create_new(true).open(partial);
+        // A new file gets the usual permissions. Any other is private until it has those of the existing file.
+        let mode = if existing.is_some() { 0o600 } else { 0o666 };
+        let create = |partial: &Path| {
+            File::options()
+                .read(true)
+                .write(true)
+                .create_new(true)
+                .mode(mode)
+                .open(partial)
+        };
         let mut names = tempfile::Builder::new();
         names.prefix("seachange-").suffix(".partial");
         let partial = match names.make_in(target.parent().unwrap_or(&target), create) {
@@ -72,8 +80,9 @@ impl Replacement {
             created => {
                 let partial = created?;
                 if let Some(existing) = existing {
-                    // Only a privileged user may give a file away.
-                    let _ = fchown(partial.as_file(), Some(existing.uid()), Some(existing.gid()));
+                    // Only a privileged user may give a file away, but every member of a group may assign that group.
+                    let _ = fchown(partial.as_file(), None, Some(existing.gid()));
+                    let _ = fchown(partial.as_file(), Some(existing.uid()), None);
                     partial.as_file().set_permissions(existing.permissions())?;
                 }
                 partial
@@ -108,16 +117,24 @@ impl Replacement {
             self.file.sync_all()?;
             match partial.persist(&self.path) {
                 Err(failed) if forbids_rename(&failed.error) => {
-                    let mut target = File::options().write(true).truncate(true).open(&self.path)?;
-                    self.file.rewind()?;
-                    io::copy(&mut self.file, &mut target)?;
-                    self.file = target;
+                    self.file = overwrite(&self.path, self.file, failed.path)?;
                 }
                 renamed => renamed?,
             }
         }
         sync(&self.file, &self.path)
     }
+}
+
+/// Copies the temporary file `partial` over `path`. If that destroys the previous contents and fails, the temporary file is kept.
+fn overwrite(path: &Path, mut source: File, partial: TempPath) -> io::Result<File> {
+    source.rewind()?;
+    let mut target = File::options().write(true).truncate(true).open(path)?;
+    let Err(error) = io::copy(&mut source, &mut target).and_then(|_| target.sync_all()) else {
+        return Ok(target);
+    };
+    let message = format!("{error}. The complete output is in {}", partial.keep()?.display());
+    Err(io::Error::new(error.kind(), message))
 }
 
 /// Returns whether a file may still be writable in place, as in a sticky or read-only directory, or as a bind mount.
@@ -202,6 +219,18 @@ mod tests {
         replace(&link, |mut file| file.write_all(b"rows")).unwrap();
         (&unnamed).rewind().unwrap();
         assert_eq!(io::read_to_string(unnamed).unwrap(), "earlier rows");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn failed_overwrite_keeps_the_output() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut file, partial) = tempfile::NamedTempFile::new_in(&directory).unwrap().into_parts();
+        file.write_all(b"rows").unwrap();
+        let kept = partial.to_path_buf();
+        let error = overwrite(Path::new("/dev/full"), file, partial).unwrap_err();
+        assert!(error.to_string().contains(kept.to_str().unwrap()), "{error}");
+        assert_eq!(std::fs::read(kept).unwrap(), b"rows");
     }
 
     #[test]

@@ -20,7 +20,7 @@ use self::line::{Line, quoted};
 use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
-use crate::cli::durable_file::Replacement;
+use crate::cli::durable_file::{self, Replacement};
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
 use crate::cli::output_file::{self, Compressor};
@@ -96,7 +96,8 @@ impl ExportArguments {
         if self.strict {
             omissions::require_accepted(&omitted, &self.exclude)?;
         }
-        let Some(path) = &self.out else {
+        // A second descriptor of the standard output would have its own offset.
+        let Some(path) = self.out.as_ref().filter(|it| !durable_file::is_standard_output(it)) else {
             return self.export(&selection, std::io::stdout()).await.map(drop);
         };
         let cannot_write = || format!("cannot write {}", path.display());
