@@ -6,6 +6,7 @@ use environment::{Environment, Stream};
 use tokio::io::AsyncWriteExt;
 
 use crate::binary::{CommandLine, app, program, run, start_cluster};
+use crate::wait::until;
 
 const FILES_MAX: usize = 256;
 /// The number of ordinary slots under [`FILES_MAX`].
@@ -85,10 +86,20 @@ async fn runbook_commands_work_through_a_follower() {
         &format!("change show {change}"),
         &format!("change revert {change}"),
         &format!("members drain {}", other.name()),
-        &format!("members remove {} --allow-degraded", other.name()),
     ] {
         line.ok(&words(command));
     }
+    // The leader rejects a removal if a member is slow to respond to its probe.
+    let remove = ["members", "remove", other.name(), "--allow-degraded"];
+    until(&environment, "the removal", || {
+        let result = line.run(&remove);
+        assert!(
+            result.code == 0 || result.err.contains("no reachable quorum"),
+            "{result:?}"
+        );
+        result.code == 0
+    })
+    .await;
     // These have nothing to act on. A refusal shows that the cluster has handled them.
     for command in [
         "entry skip 1 --reason none",
