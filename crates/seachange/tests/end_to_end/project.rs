@@ -1,5 +1,7 @@
 //! `diff` and `apply`.
 
+use std::path::Path;
+
 use crate::binary::{CommandLine, app, assert_mentions, cluster};
 use crate::served::json_of;
 use crate::wait::until;
@@ -117,6 +119,98 @@ async fn previous_change_is_finalized_only_as_declared() {
     assert_mentions(&line.run(&["diff", apply[1]]).out, &["was aborted"]);
 }
 
+/// Writes a project with a version of the counter, whose refusal contains the four-letter `word`.
+fn declare_counter(root: &Path, version: u32, word: &str, table: &str, rollout: &str) {
+    let mut module = std::fs::read(app("counter-wat").join("counter.wasm")).unwrap();
+    let at = module.windows(7).position(|it| it == b"name in").unwrap();
+    module[at..at + 4].copy_from_slice(word.as_bytes());
+    std::fs::write(root.join("counter.wasm"), module).unwrap();
+    let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
+    let manifest = manifest.replace("version = 1", &format!("version = {version}"));
+    let manifest = manifest.replace("\"counters\"", &format!("\"counters\"\n{table}"));
+    std::fs::write(root.join("manifest.toml"), manifest).unwrap();
+    let project = format!("[applications.counter]\nfinalize_previous_after = '0s'\n{rollout}");
+    std::fs::write(root.join("seachange.project.toml"), project).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_checks_leave_previous_change_open() {
+    let ((cluster, environment), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, root) = (CommandLine::of(&cluster), directory.path());
+    let apply = ["apply", root.to_str().unwrap()];
+    for version in [1, 2] {
+        declare_counter(root, version, "name", "", "");
+        line.ok(&apply);
+    }
+    let open = line.last_change().id;
+    let assert_open = || assert_eq!(line.json(&["app", "show", "counter"])["reversible"], open);
+    line.ok(&["send", "counter", "count", "\"home\""]);
+
+    declare_counter(root, 3, "word", "", "rehearse = 1");
+    let mut running = line.follow(&apply);
+    running.until("planned");
+    assert_open();
+    until(&environment, "the end of the trial", || {
+        line.run(&["send", "counter", "count", "1"]);
+        line.last_change().stage.is_final()
+    })
+    .await;
+    let ended = running.ended();
+    assert_eq!(ended.code, 6, "{}", ended.err);
+    assert_open();
+
+    declare_counter(root, 3, "name", "schema = { type = 'string' }", "");
+    assert_mentions(&line.error(6, "blocked", &apply), &["trial", "counters"]);
+    assert_open();
+
+    declare_counter(
+        root,
+        3,
+        "name",
+        "indexes = [{ name = 'n', fields = ['n'] }]",
+        "rehearse = 1",
+    );
+    let mut running = line.follow(&apply);
+    running.until("ready");
+    running.kill();
+    assert_mentions(&line.run(&["diff", apply[1]]).out, &["new indexes"]);
+
+    declare_counter(root, 3, "name", "shape = 2\nconverts = [1]", "");
+    line.error(6, "destructive", &apply);
+    line.ok(&["change", "revert", "counter"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_trial_is_resumed_or_replaced() {
+    let ((cluster, environment), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let (line, root) = (CommandLine::of(&cluster), directory.path());
+    let apply = ["apply", root.to_str().unwrap()];
+    for version in [1, 2] {
+        declare_counter(root, version, "name", "", "");
+        line.ok(&apply);
+    }
+    let trials = [("word", 1), ("name", 1), ("name", 2), ("name", 2)].map(|(word, commands)| {
+        declare_counter(root, 3, word, "", &format!("verify_data = true\nrehearse = {commands}"));
+        let mut running = line.follow(&apply);
+        running.until("planned");
+        running.kill();
+        line.last_change().id
+    });
+    assert!(
+        trials[0] < trials[1] && trials[1] < trials[2] && trials[2] == trials[3],
+        "{trials:?}"
+    );
+    let running = line.follow(&apply);
+    until(&environment, "the switch", || {
+        line.ok(&["send", "counter", "count", "\"home\""]);
+        line.json(&["app", "show", "counter"])["in_force"] == 3
+    })
+    .await;
+    let ended = running.ended();
+    assert_eq!(ended.code, 0, "{}", ended.err);
+    line.ok(&["diff", apply[1]]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_runs_both_succeed() {
     let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
@@ -124,10 +218,12 @@ async fn concurrent_runs_both_succeed() {
     let path = root.to_str().unwrap();
     std::fs::copy(app("counter-wat").join("counter.wasm"), root.join("counter.wasm")).unwrap();
     let manifest = std::fs::read_to_string(app("counter-wat").join("manifest.toml")).unwrap();
-    for version in 1..=3 {
+    for version in 1..=5 {
         let manifest = manifest.replace("version = 1", &format!("version = {version}"));
-        let project =
-            format!("[topics.t]\npartitions = {version}\n[applications.counter]\nfinalize_previous_after = '0s'");
+        let rehearsal = if version > 3 { "rehearse = '1ms'" } else { "" };
+        let project = format!(
+            "[topics.t]\npartitions = {version}\n[applications.counter]\nfinalize_previous_after = '0s'\n{rehearsal}"
+        );
         std::fs::write(root.join("manifest.toml"), manifest).unwrap();
         std::fs::write(root.join("seachange.project.toml"), project).unwrap();
         std::thread::scope(|runs| {

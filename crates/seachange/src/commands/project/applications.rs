@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::wire::{ApplicationInfo, ChangeRecord, Code, RehearsalRequest, Stage, Verdict};
+use client::wire::{ApplicationInfo, ChangeRecord, Code, PlanPreview, RehearsalRequest, Stage, Verdict};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use super::Target;
 use super::difference::Difference;
 use super::file::text_of;
+use super::finalization::Finalization;
+use super::{Target, trial};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
-use crate::commands::apps::change::finalization_findings;
-use crate::commands::apps::change_progress::{OutputMode, Watch, stuck};
+use crate::commands::apps::change_progress::stuck;
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::{dry_run, rehearsal, repeated};
 
@@ -57,12 +57,14 @@ pub(super) async fn compare<'a>(
     target: &'a Target<'a>,
 ) -> anyhow::Result<Option<Difference<'a>>> {
     let progress = |app: &Option<ApplicationInfo>| app.as_ref().map(|it| (it.in_force, it.change, it.reversible));
+    // A trial does not show in the application's record.
+    let latest = async || anyhow::Ok(target.latest_change(name).await?.map(|it| (it.id, it.stage.is_final())));
     // The checks are several requests, which are consistent only if no other deployment advances meanwhile.
     for _ in 0..COMPARISONS_MAX {
         let package = Package::read(&directory.join(&declared.path), declared.native)?;
-        let app = find_app(name, target).await?;
+        let (change, app) = (latest().await?, find_app(name, target).await?);
         let compared = compare_with(app.as_ref(), name, declared, package, target).await;
-        if progress(&app) == progress(&find_app(name, target).await?) {
+        if progress(&app) == progress(&find_app(name, target).await?) && change == latest().await? {
             return compared;
         }
     }
@@ -102,35 +104,49 @@ async fn compare_with<'a>(
                 open.inspect(|it| warn_if_unconfirmed(it, target));
                 return competing_change(name, target).await;
             }
-            Some(AlreadyDeployed::InProgress(change)) => return Ok(resume(*change, options, difference, target).await),
-            None => match withdrawal(app, version) {
+            Some(AlreadyDeployed::InProgress(change)) if !trial::is_trial(&change) => {
+                return Ok(resume(*change, options, difference, target).await);
+            }
+            Some(AlreadyDeployed::InProgress(_)) | None => match withdrawal(app, version) {
                 Some(reason) => return Ok(difference.blocked(reason)),
                 None => previous = app.reversible,
             },
         }
     }
-    let mut changes = admin.changes().await?.changes.into_iter();
-    let aborted = changes.rfind(|it| it.application == name && it.to == version && it.stage == Stage::Aborted);
-    difference.warnings.extend(aborted.map(|it| {
+    let mut changes = admin.changes().await?.changes;
+    changes.retain(|it| it.application == name);
+    let running = changes.iter().find(|it| is_preparing(it) && !trial::is_trial(it));
+    // Without a previous change, the dry run reports it.
+    difference.blockers.extend(previous.and(running).map(in_progress));
+    let aborted = changes
+        .iter()
+        .rfind(|it| it.to == version && it.stage == Stage::Aborted);
+    difference
+        .warnings
+        .extend(aborted.filter(|it| !trial::has_passed(it)).map(|it| {
         format!(
             "change {} to version {version} was aborted. If you rejected that version, withdraw it from the project",
             it.id
         )
     }));
-    check(&package, &options, previous.is_some(), &mut difference, target).await?;
+    let preview = check(&package, &options, previous.is_some(), &mut difference, target).await?;
+    let mut finalization = None;
     if let Some(id) = previous.filter(|_| difference.blockers.is_empty()) {
-        declared
-            .check_finalization(&admin.change(id).await?, &package, &mut difference, target)
+        finalization = Finalization::check(id, declared.finalize_previous_after, &mut difference, target).await?;
+    }
+    if let Some(finalization) = &mut finalization {
+        finalization
+            .add_trial(&package, &options, &preview, &mut difference, target)
             .await?;
     }
-    Ok(difference.with_work(async move { deploy(&package, &options, previous, target).await }))
+    Ok(difference.with_work(async move { deploy(&package, &options, finalization, target).await }))
 }
 
 /// Deploys a version and waits for its switch. If a concurrent run has planned the same version, waits for that change.
 async fn deploy(
     package: &Package,
     options: &PlanOptions,
-    previous: Option<u64>,
+    previous: Option<Finalization>,
     target: &Target<'_>,
 ) -> anyhow::Result<()> {
     let admin = &target.admin;
@@ -143,6 +159,7 @@ async fn deploy(
     };
     match already_deployed::find(admin, &app, package).await {
         Ok(Some(AlreadyDeployed::Active(None))) => Ok(()),
+        Ok(Some(AlreadyDeployed::InProgress(change))) if trial::is_trial(&change) => Err(error),
         Ok(Some(AlreadyDeployed::Active(Some(change)) | AlreadyDeployed::InProgress(change))) => {
             repeated::require_options(admin, &wait(change.id, target).await?, options).await
         }
@@ -154,17 +171,13 @@ async fn deploy(
 async fn plan(
     package: &Package,
     options: &PlanOptions,
-    previous: Option<u64>,
+    previous: Option<Finalization>,
     target: &Target<'_>,
 ) -> anyhow::Result<u64> {
     let admin = &target.admin;
-    if let Some(id) = previous {
+    if let Some(finalization) = previous {
         require_not_withdrawn(package, target).await?;
-        if let Err(error) = admin.finalize(id, None).await
-            && !admin.change(id).await.is_ok_and(|it| it.stage == Stage::Finalized)
-        {
-            return Err(error.into());
-        }
+        finalization.perform(package, target).await?;
         dry_run::require(admin, package, options, target.environment).await?;
     }
     package.upload(admin).await?;
@@ -178,20 +191,18 @@ async fn check(
     has_previous: bool,
     difference: &mut Difference<'_>,
     target: &Target<'_>,
-) -> anyhow::Result<()> {
-    for check in dry_run::preview(&target.admin, package, options, target.environment)
-        .await?
-        .checks
-    {
+) -> anyhow::Result<PlanPreview> {
+    let preview = dry_run::preview(&target.admin, package, options, target.environment).await?;
+    for check in &preview.checks {
         match check.verdict {
             Verdict::Refused if !has_previous || check.name != "no_other_change" => {
-                difference.blockers.push(check.what)
+                difference.blockers.push(check.what.clone())
             }
-            Verdict::Warning => difference.warnings.push(check.what),
+            Verdict::Warning => difference.warnings.push(check.what.clone()),
             Verdict::Refused | Verdict::Met | Verdict::Pending => {}
         }
     }
-    Ok(())
+    Ok(preview)
 }
 
 async fn resume<'a>(
@@ -217,13 +228,17 @@ async fn resume<'a>(
 /// Reports a change that is about to replace the declared version.
 async fn competing_change<'a>(name: &'a str, target: &Target<'_>) -> anyhow::Result<Option<Difference<'a>>> {
     let mut changes = target.admin.changes().await?.changes.into_iter();
-    let found = changes.find(|it| it.application == name && matches!(it.stage, Stage::Preparing | Stage::Ready));
-    Ok(found.and_then(|it| {
-        Difference::new("application", name, true).blocked(format!(
-            "a change to version {} is in progress: run `seachange change abort {}`",
-            it.to, it.id
-        ))
-    }))
+    let found = changes.find(|it| it.application == name && is_preparing(it));
+    Ok(found.and_then(|it| Difference::new("application", name, true).blocked(in_progress(&it))))
+}
+
+fn is_preparing(change: &ChangeRecord) -> bool {
+    matches!(change.stage, Stage::Preparing | Stage::Ready)
+}
+
+fn in_progress(change: &ChangeRecord) -> String {
+    let (id, version) = (change.id, change.to);
+    format!("a change to version {version} is in progress: run `seachange change abort {id}`")
 }
 
 fn warn_if_unconfirmed(change: &ChangeRecord, target: &Target<'_>) {
@@ -259,16 +274,8 @@ async fn require_not_withdrawn(package: &Package, target: &Target<'_>) -> anyhow
 }
 
 async fn wait(change: u64, target: &Target<'_>) -> anyhow::Result<ChangeRecord> {
-    let watch = Watch::new(
-        if target.flags.json {
-            OutputMode::Nothing
-        } else {
-            OutputMode::Lines
-        },
-        target.environment,
-    );
-    watch
-        .of_planned()
+    target
+        .watch()
         .give_up_when_stuck()
         .until(&target.admin, change, |it| {
             matches!(it.stage, Stage::Switched | Stage::Finalized)
@@ -289,52 +296,5 @@ impl Declaration {
             verify_data: self.verify_data,
             ..PlanOptions::default()
         }
-    }
-
-    async fn check_finalization(
-        &self,
-        change: &ChangeRecord,
-        next: &Package,
-        difference: &mut Difference<'_>,
-        target: &Target<'_>,
-    ) -> anyhow::Result<()> {
-        let switched_ms = change
-            .history
-            .iter()
-            .find(|it| Some(it.index) >= change.switch_index)
-            .map_or(u64::MAX, |it| it.time_ms);
-        let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
-        let (id, name) = (change.id, &change.application);
-        let known = target
-            .admin
-            .internal_commands(name)
-            .await?
-            .endpoints
-            .remove(&change.to)
-            .unwrap_or_default();
-        let obstacle = match self.finalize_previous_after {
-            None => format!("is still open: run `seachange change finalize {name}`, or set finalize_previous_after"),
-            Some(_) if change.confirm_by_ms.is_some() => {
-                format!("is not confirmed: run `seachange change confirm {name}`, or revert it")
-            }
-            Some(after) if age < after => format!(
-                "must remain revertible for another {}: wait, or finalize it yourself",
-                humantime::format_duration(after - age)
-            ),
-            // Only a planned change shows whether every node has an endpoint.
-            Some(_) if next.manifest.endpoints.iter().any(|it| !known.contains(it)) => {
-                "is not finalized for a version with new endpoints: configure them, and finalize it yourself".to_owned()
-            }
-            Some(_) => {
-                let (discards, warnings) = finalization_findings(&target.admin, id).await?;
-                difference.details.insert(0, format!("finalize change {id}"));
-                difference.destructive.extend(discards.into_iter().chain(warnings));
-                return Ok(());
-            }
-        };
-        difference
-            .blockers
-            .push(format!("the previous change, {id}, {obstacle}"));
-        Ok(())
     }
 }

@@ -4,16 +4,18 @@ mod applications;
 mod collections;
 mod difference;
 mod file;
+mod finalization;
 mod roles;
 mod settings;
 mod topics;
+mod trial;
 
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::AccessAllowed;
+use client::wire::{AccessAllowed, ChangeRecord};
 use environment::{Environment, timeout};
 use serde_json::json;
 
@@ -22,6 +24,7 @@ use self::file::Project;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::{home, output};
+use crate::commands::apps::change_progress::{OutputMode, Watch};
 
 pub(crate) const FILE_NAME: &str = "seachange.project.toml";
 
@@ -36,7 +39,7 @@ pub struct DiffArguments {
     /// Project file, or its directory
     #[arg(default_value = FILE_NAME, value_parser = home::path())]
     file: PathBuf,
-    /// Allow shorter retention or expiry, the removal of rules and grants, and a finalization that discards values
+    /// Allow shorter retention or expiry, the removal of rules and grants, and a finalization that discards values or precedes a check
     #[arg(long)]
     allow_destructive: bool,
     #[command(flatten)]
@@ -64,9 +67,27 @@ struct Target<'a> {
     admin: Admin,
     flags: &'a ClusterFlags,
     environment: &'a Environment,
+    allow_destructive: bool,
 }
 
 impl Target<'_> {
+    /// Returns a watch for a change that is known to exist.
+    fn watch(&self) -> Watch {
+        let shown = if self.flags.json {
+            OutputMode::Nothing
+        } else {
+            OutputMode::Lines
+        };
+        Watch::new(shown, self.environment).of_planned()
+    }
+
+    async fn latest_change(&self, application: &str) -> anyhow::Result<Option<ChangeRecord>> {
+        let changes = self.admin.changes().await?.changes.into_iter();
+        Ok(changes
+            .filter(|it| it.application == application)
+            .max_by_key(|it| it.id))
+    }
+
     /// A failed check leaves the decision to the request itself.
     async fn is_denied(&self, permission: &str) -> bool {
         // Even a cluster that enforces no permissions has no anonymous administrator.
@@ -105,6 +126,7 @@ impl DiffArguments {
             admin: self.cluster.admin(environment)?,
             flags: &self.cluster,
             environment,
+            allow_destructive: self.allow_destructive,
         })
     }
 

@@ -1,0 +1,190 @@
+//! The finalization of an application's previous upgrade, which must precede the next one.
+
+use std::time::Duration;
+
+use client::wire::{AppManifest, ChangeRecord, PlanPreview, Stage};
+
+use super::difference::Difference;
+use super::{Target, trial};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+use crate::commands::apps::change::finalization_findings;
+use crate::commands::apps::package::{Package, PlanOptions};
+
+/// A concurrent run can start a trial just before this run starts its own, and again just before it finalizes.
+const ATTEMPTS_MAX: usize = 5;
+
+pub(super) struct Finalization {
+    change: u64,
+    /// The options of the next upgrade, if it must pass a trial first.
+    trial: Option<PlanOptions>,
+}
+
+impl Finalization {
+    /// Adds the finalization of an open change to `difference`, or adds a blocker and returns `None`. `after` is the age from
+    /// which the project file allows it.
+    pub async fn check(
+        id: u64,
+        after: Option<Duration>,
+        difference: &mut Difference<'_>,
+        target: &Target<'_>,
+    ) -> anyhow::Result<Option<Self>> {
+        let change = target.admin.change(id).await?;
+        let switch = change.history.iter().find(|it| Some(it.index) >= change.switch_index);
+        let switched_ms = switch.map_or(u64::MAX, |it| it.time_ms);
+        let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
+        let name = &change.application;
+        let obstacle = match after {
+            None => format!("is still open: run `seachange change finalize {name}`, or set finalize_previous_after"),
+            Some(_) if change.confirm_by_ms.is_some() => {
+                format!("is not confirmed: run `seachange change confirm {name}`, or revert it")
+            }
+            Some(after) if age < after => format!(
+                "must remain revertible for another {}: wait, or finalize it yourself",
+                humantime::format_duration(after - age)
+            ),
+            Some(_) => {
+                difference.details.insert(0, format!("finalize change {id}"));
+                // The cluster rejects the dry run of a finalization during a trial. `perform` repeats it in any case.
+                if running_trial(target.latest_change(name).await?).is_none() {
+                    difference.destructive.extend(findings(id, target).await?);
+                }
+                return Ok(Some(Finalization {
+                    change: id,
+                    trial: None,
+                }));
+            }
+        };
+        difference
+            .blockers
+            .push(format!("the previous change, {id}, {obstacle}"));
+        Ok(None)
+    }
+
+    /// Requires a trial if the next version has checks that its dry run, `preview`, cannot decide. If the cluster cannot run
+    /// a trial, the finalization is destructive.
+    pub async fn add_trial(
+        &mut self,
+        next: &Package,
+        options: &PlanOptions,
+        preview: &PlanPreview,
+        difference: &mut Difference<'_>,
+        target: &Target<'_>,
+    ) -> anyhow::Result<()> {
+        let checks = remaining_checks(next, preview, target).await?.join(", ");
+        let (id, version) = (self.change, next.manifest.version);
+        if checks.is_empty() {
+            return Ok(());
+        }
+        if trial::is_possible(next, options, target).await? {
+            difference
+                .details
+                .insert(0, format!("run a trial of version {version}: {checks}"));
+            self.trial = Some(options.clone());
+        } else {
+            difference.destructive.push(format!(
+                "change {id} is finalized before version {version} has passed these checks, which cannot run while that change is open: {checks}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Runs the trial, if there is one, and finalizes the change. Succeeds also if a concurrent run finalizes it.
+    pub async fn perform(&self, next: &Package, target: &Target<'_>) -> anyhow::Result<()> {
+        let mut attempts = 0;
+        loop {
+            let mut newest_seen = 0;
+            let Err(error) = self.attempt(next, &mut newest_seen, target).await else {
+                return Ok(());
+            };
+            attempts += 1;
+            let latest = target.latest_change(&next.manifest.application).await.ok().flatten();
+            match target.admin.change(self.change).await.map(|it| it.stage) {
+                Ok(Stage::Finalized) => return Ok(()),
+                Ok(Stage::Reverted) => {
+                    let what = format!(
+                        "version {} was not deployed, because change {} was reverted",
+                        next.manifest.version, self.change
+                    );
+                    return Err(CliError::new(Exit::Blocked, what, "To deploy it anyway, repeat the command.").into());
+                }
+                Ok(_) | Err(_) => {}
+            }
+            if attempts == ATTEMPTS_MAX || !latest.is_some_and(|it| it.id > newest_seen && trial::is_trial(&it)) {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Sets `newest_seen` to the id of the application's newest change that this attempt takes into account.
+    async fn attempt(&self, next: &Package, newest_seen: &mut u64, target: &Target<'_>) -> anyhow::Result<()> {
+        let latest = target.latest_change(&next.manifest.application).await?;
+        *newest_seen = latest.as_ref().map_or(0, |it| it.id);
+        match (&self.trial, running_trial(latest)) {
+            (Some(options), running) => {
+                *newest_seen = trial::start(next, options, running, target).await?;
+                trial::finish(*newest_seen, options, self.change, target).await?;
+            }
+            (None, Some(running)) => trial::discard(running.id, target).await?,
+            (None, None) => {}
+        }
+        // The comparison may be as old as the trial and the run's earlier changes.
+        if !target.allow_destructive
+            && let Some(finding) = findings(self.change, target).await?.first()
+        {
+            let what = format!(
+                "change {} was not finalized: {}",
+                self.change,
+                output::one_line(finding)
+            );
+            let remedy = "To accept that, add --allow-destructive.";
+            return Err(CliError::new(Exit::Blocked, what, remedy)
+                .with_code("destructive")
+                .into());
+        }
+        target.admin.finalize(self.change, None).await?;
+        Ok(())
+    }
+}
+
+fn running_trial(latest: Option<ChangeRecord>) -> Option<ChangeRecord> {
+    latest.filter(|it| trial::is_trial(it) && !it.stage.is_final())
+}
+
+async fn findings(change: u64, target: &Target<'_>) -> anyhow::Result<Vec<String>> {
+    let (discards, warnings) = finalization_findings(&target.admin, change).await?;
+    Ok(discards.into_iter().chain(warnings).collect())
+}
+
+/// Names the checks that can block an upgrade whose dry run has passed.
+async fn remaining_checks(
+    next: &Package,
+    preview: &PlanPreview,
+    target: &Target<'_>,
+) -> anyhow::Result<Vec<&'static str>> {
+    let (admin, manifest) = (&target.admin, &next.manifest);
+    let app = admin.app(&manifest.application).await?;
+    let active = match app.versions.iter().find(|it| Some(it.manifest.version) == preview.from) {
+        Some(version) => admin.manifest(version).await?,
+        None => AppManifest::new(&manifest.application, 0),
+    };
+    let has_step = |name: &str| preview.steps.iter().any(|it| it.name == name);
+    // The dry run omits the indexes that a running trial is building.
+    let has_new_index = manifest.tables.iter().any(|table| {
+        let mut old = active.tables.iter().filter(|it| it.name == table.name);
+        old.any(|old| table.indexes.iter().any(|it| !old.indexes.contains(it)))
+    });
+    let checks = [
+        ("new endpoints", !manifest.endpoints.is_subset(&active.endpoints)),
+        ("moved rows", has_step("move")),
+        ("new indexes", has_step("index") || has_new_index),
+        ("row check", has_step("check")),
+        ("data verification", has_step("verify")),
+        ("rehearsal", has_step("rehearse")),
+    ];
+    Ok(checks
+        .into_iter()
+        .filter(|(_, is_due)| *is_due)
+        .map(|(name, _)| name)
+        .collect())
+}

@@ -1,0 +1,141 @@
+//! Trials, which run the checks of a version while the previous upgrade is still open.
+//!
+//! A trial is planned as a replacement of that upgrade's version. Its rehearsal is endless, so it cannot switch even if the CLI dies.
+
+use client::wire::{ChangeRecord, RehearsalRequest, Stage, Verdict};
+use machine::{Feature, RehearsalPlan};
+
+use super::Target;
+use crate::cli::exit::{CliError, Exit};
+use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
+use crate::commands::apps::change_progress::stuck;
+use crate::commands::apps::package::{Package, PlanOptions};
+use crate::commands::apps::{dry_run, repeated};
+
+/// The `differences_max` that identifies a trial, without and with data verification. A change's record shows neither that
+/// option nor that its rehearsal is endless.
+const MARKERS: [u64; 2] = [RehearsalPlan::ENDLESS + 1, RehearsalPlan::ENDLESS + 2];
+/// The reason for the abort of a successful trial. It tells concurrent runs the result.
+const PASSED: &str = "it was a trial, and has passed";
+
+pub(super) fn is_trial(change: &ChangeRecord) -> bool {
+    let marker = change.rehearsal.as_ref().and_then(|it| it.asked.differences_max);
+    marker.is_some_and(|it| MARKERS.contains(&it))
+}
+
+/// Returns whether a change is a trial that has ended successfully.
+pub(super) fn has_passed(change: &ChangeRecord) -> bool {
+    is_trial(change) && change.history.last().is_some_and(|it| it.what.contains(PASSED))
+}
+
+/// Returns whether the cluster accepts a trial of the version, which must have the table layout of the active one.
+pub(super) async fn is_possible(package: &Package, options: &PlanOptions, target: &Target<'_>) -> anyhow::Result<bool> {
+    if target.admin.status().await?.level < Feature::Replacements.level().0 {
+        return Ok(false);
+    }
+    let preview = dry_run::preview(&target.admin, package, &plan_options(options), target.environment).await?;
+    let mut refused = preview.checks.iter().filter(|it| it.verdict == Verdict::Refused);
+    Ok(refused.all(|it| it.name == "no_other_change"))
+}
+
+/// Returns the id of a trial of the upgrade. That is `running` if an interrupted or concurrent run has started the same trial.
+pub(super) async fn start(
+    package: &Package,
+    options: &PlanOptions,
+    running: Option<ChangeRecord>,
+    target: &Target<'_>,
+) -> anyhow::Result<u64> {
+    let admin = &target.admin;
+    if let Some(running) = running {
+        let found = already_deployed::find(admin, &admin.app(&running.application).await?, package).await?;
+        let has_version = matches!(found, Some(AlreadyDeployed::InProgress(it)) if it.id == running.id);
+        let expected = PlanOptions {
+            rehearse: Some(rehearsal(options)),
+            ..PlanOptions::default()
+        };
+        if has_version && repeated::require_options(admin, &running, &expected).await.is_ok() {
+            return Ok(running.id);
+        }
+        discard(running.id, target).await?;
+    }
+    package.plan(admin, &plan_options(options)).await
+}
+
+/// Waits for the result of a trial beside the change `open`, and aborts the trial.
+pub(super) async fn finish(id: u64, options: &PlanOptions, open: u64, target: &Target<'_>) -> anyhow::Result<()> {
+    let is_decided = |it: &ChangeRecord| it.stage.is_final() || finding(it).is_some() || is_complete(it, options);
+    let trial = target.watch().until(&target.admin, id, is_decided).await?;
+    let cause = match finding(&trial) {
+        Some(finding) => {
+            abort(id, "it was a trial, and has failed", target).await?;
+            finding
+        }
+        None if !trial.stage.is_final() => return abort(id, PASSED, target).await,
+        None if has_passed(&trial) => return Ok(()),
+        None => format!(
+            "change {id} was {}",
+            trial.history.last().map_or("aborted", |it| &it.what)
+        ),
+    };
+    let what = format!(
+        "change {open} was not finalized, because version {} did not pass its trial: {cause}",
+        trial.to
+    );
+    let remedy = format!(
+        "Inspect: seachange change show {id}    To deploy it anyway, finalize change {open} and repeat the command."
+    );
+    Err(CliError::new(Exit::Blocked, what, remedy).into())
+}
+
+/// Aborts a trial that an earlier run has left behind.
+pub(super) async fn discard(id: u64, target: &Target<'_>) -> anyhow::Result<()> {
+    abort(id, "it was a trial, and is outdated", target).await
+}
+
+async fn abort(id: u64, reason: &str, target: &Target<'_>) -> anyhow::Result<()> {
+    let admin = &target.admin;
+    match admin.abort(id, Some(reason.to_owned())).await {
+        Err(error) if !admin.change(id).await.is_ok_and(|it| it.stage == Stage::Aborted) => Err(error.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Returns the trial's rehearsal, as its record shows it. If the upgrade has none, it samples practically no command.
+fn rehearsal(options: &PlanOptions) -> RehearsalRequest {
+    let idle = RehearsalRequest {
+        for_ms: Some(1),
+        one_in: Some(RehearsalPlan::ENDLESS),
+        ..RehearsalRequest::default()
+    };
+    RehearsalRequest {
+        differences_max: Some(MARKERS[usize::from(options.verify_data)]),
+        ..options.rehearse.clone().unwrap_or(idle)
+    }
+}
+
+fn plan_options(options: &PlanOptions) -> PlanOptions {
+    let mut endless = rehearsal(options);
+    endless.commands = Some(RehearsalPlan::ENDLESS.saturating_add(endless.commands.unwrap_or_default()));
+    PlanOptions {
+        rehearse: Some(endless),
+        verify_data: options.verify_data,
+        replace: true,
+        ..PlanOptions::default()
+    }
+}
+
+/// Describes the problem that would block the upgrade itself, which tolerates no difference.
+fn finding(trial: &ChangeRecord) -> Option<String> {
+    let mut upgrade = trial.clone();
+    upgrade.rehearsal.as_mut()?.asked.differences_max = None;
+    stuck(&upgrade).map(|it| it.what)
+}
+
+/// Returns whether the upgrade itself would switch now.
+fn is_complete(trial: &ChangeRecord, options: &PlanOptions) -> bool {
+    let wanted = options.rehearse.clone().unwrap_or_default();
+    let has_seen_enough = trial.rehearsal.as_ref().is_some_and(|seen| {
+        seen.commands >= wanted.commands.unwrap_or_default() && seen.lasted_ms >= wanted.for_ms.unwrap_or_default()
+    });
+    has_seen_enough && matches!(&trial.blockers[..], [only] if only.code == "rehearsal")
+}
