@@ -201,7 +201,7 @@ pub(super) fn describe_check(catalog: &Catalog, plan: &PlanApplication, safeguar
             return schema.is_some();
         }
         catalog.table_of(name, active.version, &table.name).is_some()
-            && checks::needs_check(catalog, name, active.version, table, schema)
+            && checks::needs_check(catalog, name, active.version, table, safeguards.contract.as_deref())
     });
     let tables: Vec<&str> = checked.map(|table| table.name.as_str()).collect();
     let tables = (!tables.is_empty()).then(|| tables.join(", "))?;

@@ -15,8 +15,8 @@ use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::{Prefetched, RowBatch, next_rows};
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, Indexes, PendingCheck, RowCheck, RowChecks,
-    RowSchema, Stage, Stop, TableId, Version, limits,
+    BlockerKind, Catalog, ChangeId, Contract, Decision, Feature, FillIndex, Index, Indexes, PendingCheck, RowCheck,
+    RowChecks, Stage, Stop, TableId, Version, limits,
 };
 
 /// Returns whether the operator has disabled the row checks of a change.
@@ -81,9 +81,10 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     let upgrade = catalog.upgrade(change)?;
     let (name, from, to) = (&upgrade.application, upgrade.from?, upgrade.to);
     let declared = &catalog.applications.get(name)?.versions.get(&to)?.manifest.tables;
+    let contract = catalog.contract(name, to);
     let checked = declared
         .iter()
-        .filter(|table| needs_check(catalog, name, from, table, catalog.row_schema(name, to, &table.name)));
+        .filter(|table| needs_check(catalog, name, from, table, contract));
     let checks = checked.filter_map(|table| {
         let rows_of = catalog.table_of(name, to, &table.name)?;
         Some(RowCheck {
@@ -100,14 +101,15 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     })
 }
 
-/// Returns whether an upgrade from version `from` checks a table, given its new declaration and schema.
+/// Returns whether an upgrade from version `from` checks a table, given its new declaration and contract.
 pub(crate) fn needs_check(
     catalog: &Catalog,
     name: &str,
     from: Version,
     table: &TableSpec,
-    schema: Option<&RowSchema>,
+    contract: Option<&Contract>,
 ) -> bool {
+    let schema = contract.and_then(|it| it.row_schemas.get(&table.name));
     if catalog.moved_to(name, &table.name).is_some() {
         return schema.is_some();
     }
@@ -118,6 +120,12 @@ pub(crate) fn needs_check(
     // A replacement also takes over the conversions of the open change.
     let original = catalog.running_change(name).and_then(|(.., open)| open.from);
     if shape_in(from) != Some(table.shape) || original.and_then(shape_in).is_some_and(|shape| shape != table.shape) {
+        return true;
+    }
+    // The new version also converts the rows that the background conversion has not reached.
+    let conversion = catalog.conversions.get(name).and_then(|it| it.get(&table.name));
+    let converts = !table.converts.is_empty() || !table.chain(contract).is_empty();
+    if converts && conversion.is_some_and(|it| it.done.is_none()) {
         return true;
     }
     // Even a compatible schema can declare a name under which rows hold a reverted or dropped field of another type.

@@ -23,11 +23,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         skip_scan: false,
     };
     deployer.install().await;
-    while deployer.send("spoil").await? == 1 {
-        let change = context.retry(|| deployer.open_change()).await;
-        if change.is_some_and(|it| it.blockers.iter().any(|blocker| blocker.code == "unfit_rows")) {
-            break;
-        }
+    while deployer.send("spoil").await? == 1 && !deployer.has_unfit_rows().await {
         deployer.request(2).await;
     }
     // The command `write` deletes the row.

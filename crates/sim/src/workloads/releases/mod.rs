@@ -9,6 +9,7 @@ mod held;
 mod hotfix;
 pub(super) mod steps;
 mod unchecked;
+mod unconverted;
 
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
@@ -29,6 +30,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     context.complete();
     held::run(context, &client).await?;
     unchecked::run(context, &client).await?;
+    unconverted::run(context, &client).await?;
     loop {
         checks::run(context, &client).await?;
         fields::run(context, &client).await?;
@@ -46,6 +48,7 @@ pub(super) fn versions() -> Vec<NativeApplication> {
     all.extend(hotfix::versions());
     all.extend(held::versions());
     all.extend(unchecked::versions());
+    all.extend(unconverted::versions());
     all
 }
 
@@ -116,6 +119,11 @@ impl Deployer<'_> {
             ..PlanOptions::default()
         };
         package.plan(&self.context.admin, &options).await.map(drop)
+    }
+
+    async fn has_unfit_rows(&self) -> bool {
+        let change = self.context.retry(|| self.open_change()).await;
+        change.is_some_and(|it| it.blockers.iter().any(|blocker| blocker.code == "unfit_rows"))
     }
 
     async fn open_change(&self) -> Result<Option<ChangeRecord>, client::Error> {

@@ -138,6 +138,15 @@ fn replacement_is_checked_again() {
 }
 
 #[test]
+fn unconverted_rows_are_checked_again() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "a", json!({"bad": 3}));
+    shop.deploy(&reshaped());
+    shop.plan(&reshaped());
+    assert_eq!(failures(&mut shop), (1, "a".into()));
+}
+
+#[test]
 fn expired_rows_do_not_block() {
     let mut shop = shop_at(LEVEL_MAX);
     for (key, at) in [("a", 50_000), ("b", 90_000)] {
