@@ -204,7 +204,13 @@ fn digest_mismatch(members: &[MemberHealth]) -> Option<HealthFinding> {
 
 fn blockers(change: &ChangeRecord) -> impl Iterator<Item = HealthFinding> {
     let blockers = change.blockers.iter();
-    let problems = blockers.filter(|blocker| !PROGRESS_CODES.contains(&blocker.code.as_str()));
+    // A rehearsal that has reached its length, and is the only blocker, belongs to a client that has stopped.
+    let is_rehearsing = change.blockers.len() > 1
+        || change.rehearsal.as_ref().is_some_and(|it| {
+            it.commands < it.asked.commands.unwrap_or_default() || it.lasted_ms < it.asked.for_ms.unwrap_or_default()
+        });
+    let is_progress = move |code: &str| PROGRESS_CODES.contains(&code) || code == "rehearsal" && is_rehearsing;
+    let problems = blockers.filter(move |blocker| !is_progress(&blocker.code));
     problems.map(move |blocker| {
         let (id, application) = (change.id, &change.application);
         let cause = format!("change {id} of {application} is blocked: {}", blocker.what);

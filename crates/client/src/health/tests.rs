@@ -207,6 +207,22 @@ fn scan_progress_is_not_a_finding() {
 }
 
 #[test]
+fn only_abandoned_rehearsal_is_a_finding() {
+    for (commands, count) in [(4, 0), (5, 1)] {
+        let change = json!({
+            "id": 5, "kind": "application", "application": "ledger", "to": 2, "stage": "ready", "finalize": false,
+            "blockers": [{"since_ms": 0, "code": "rehearsal", "what": "why"}], "readiness": [], "history": [],
+            "rehearsal": {
+                "asked": {"commands": 5}, "commands": commands, "lasted_ms": 0, "differed": 0, "expected": 0, "trapped": 0,
+                "nodes": [], "approved": false, "passed": false, "samples": []
+            }
+        });
+        let findings = check(|it| it.changes = vec![serde_json::from_value(change.clone()).unwrap()]);
+        assert_eq!(findings.len(), count, "{commands}");
+    }
+}
+
+#[test]
 fn old_level_needs_no_timer_count() {
     let findings = check(|it| {
         it.first.level = FAILED_TIMERS_LEVEL - 1;
