@@ -24,6 +24,8 @@ pub(super) struct Layout {
     pub(super) skipped: Vec<(u64, Skipped)>,
     /// Another line that could be the header, if the choice is uncertain.
     pub(super) alternative_line: Option<u64>,
+    /// Whether a `sep=` line has declared the delimiter.
+    pub(super) is_declared: bool,
 }
 
 /// A row near the start of the file, split by the delimiter that it would have as the header.
@@ -128,6 +130,7 @@ pub(super) fn find(
         line: row.line,
         skipped,
         alternative_line: alternative.map(|at| head.rows[at].line),
+        is_declared: delimiter.is_some(),
     }))
 }
 
@@ -148,6 +151,7 @@ impl Head<'_> {
         while self.line < line && self.advance(false)? {
             skipped.push((self.line - 1, Skipped::AboveHeader));
         }
+        let is_declared = self.delimiter.is_some();
         let Some(row) = self.row(0)?.filter(|row| row.width() > 0) else {
             let what = format!("line {line}, which was specified with --header-line, is empty or cannot be reached");
             return Err(Unreadable::new(what, "Specify the line that has the column names."));
@@ -158,6 +162,7 @@ impl Head<'_> {
             line: row.line,
             skipped,
             alternative_line: None,
+            is_declared,
         })
     }
 

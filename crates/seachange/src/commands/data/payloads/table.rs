@@ -33,6 +33,8 @@ pub(super) struct Table {
     exempt_fields: Vec<String>,
     notation: Notation,
     accepts_ambiguous_numbers: bool,
+    /// Whether the first row of data is still to be examined for another delimiter.
+    doubts_delimiter: bool,
     warnings: Warnings,
 }
 
@@ -40,6 +42,8 @@ pub(super) struct Table {
 #[derive(Default)]
 struct Warnings {
     uncertain_header: Option<String>,
+    other_delimiter: Option<String>,
+    reordered_header: Option<String>,
     dropped_cell: Option<String>,
     ambiguous_number: Option<String>,
     violation: Option<String>,
@@ -106,6 +110,7 @@ impl Table {
                 delimiter: layout.dialect.delimiter,
             },
             accepts_ambiguous_numbers: expected.accepts_ambiguous_numbers,
+            doubts_delimiter: !layout.is_declared && !is_export && layout.dialect.delimiter != b'\t',
             warnings: Warnings {
                 uncertain_header: uncertain_header.or(missing_header),
                 ..Warnings::default()
@@ -140,6 +145,8 @@ impl Table {
         let warnings = &self.warnings;
         let all = [
             &warnings.uncertain_header,
+            &warnings.other_delimiter,
+            &warnings.reordered_header,
             &warnings.dropped_cell,
             &warnings.ambiguous_number,
             &warnings.violation,
@@ -190,15 +197,7 @@ impl Table {
         } else if self.is_header(&row) {
             Err(InvalidPayload::Skipped(Skipped::RepeatedHeader))
         } else {
-            if let Some(cell) = row
-                .iter()
-                .find(|cell| self.warnings.joined_rows.is_none() && self.may_join_rows(cell))
-            {
-                self.warnings.joined_rows = Some(format!(
-                    "the cell {} on line {position} looks like several rows: a quotation mark may be unclosed",
-                    excerpt(cell)
-                ));
-            }
+            self.inspect(position, &row);
             let object = self.object(position, &row);
             let is_totals = object.is_ok() && TOTALS.iter().any(|label| row[0].trim().eq_ignore_ascii_case(label));
             self.warnings.totals =
@@ -206,6 +205,54 @@ impl Table {
             object
         };
         Ok(Some(Payload { position, content }))
+    }
+
+    /// Records the signs that a row of data was misread.
+    fn inspect(&mut self, line: u64, row: &StringRecord) {
+        if std::mem::take(&mut self.doubts_delimiter) {
+            self.warnings.other_delimiter = self.other_delimiter(row).map(|other| {
+                let remedy = match other {
+                    '\t' => "use --format tsv".to_owned(),
+                    _ => format!("start the file with the line sep={other}"),
+                };
+                format!("the header and line {line} are not split at {other:?}. If that is the delimiter, {remedy}")
+            });
+        }
+        if self.warnings.reordered_header.is_none() && self.has_all_titles(row) {
+            self.warnings.reordered_header = Some(format!(
+                "line {line} has the column names in another order, but it and the later rows are read in the order of the \
+                 first header. Import each part separately"
+            ));
+        }
+        if let Some(cell) = row
+            .iter()
+            .find(|cell| self.warnings.joined_rows.is_none() && self.may_join_rows(cell))
+        {
+            self.warnings.joined_rows = Some(format!(
+                "the cell {} on line {line} looks like several rows: a quotation mark may be unclosed",
+                excerpt(cell)
+            ));
+        }
+    }
+
+    /// Returns another delimiter that would split the header and a row into the same number of cells.
+    fn other_delimiter(&self, row: &StringRecord) -> Option<char> {
+        let mut others = ['\t', ';', '|']
+            .into_iter()
+            .filter(|it| *it != char::from(self.notation.delimiter));
+        others.find(|other| {
+            let in_header: usize = self.columns.iter().map(|it| it.title.matches(*other).count()).sum();
+            in_header > 0 && in_header == row.as_slice().matches(*other).count()
+        })
+    }
+
+    /// Returns whether a row has every column name, in any order.
+    fn has_all_titles(&self, row: &StringRecord) -> bool {
+        let has = |column: &Column| {
+            row.iter()
+                .any(|cell| cell.trim_start_matches('\u{feff}').trim() == column.title)
+        };
+        self.columns.iter().all(has) && self.fields().len() > 1
     }
 
     /// Returns whether a cell has exactly the delimiters of one row for each of its line breaks.
@@ -553,6 +600,35 @@ mod tests {
             assert!(warnings(text, &options).concat().contains("--header-line"), "{text}");
         }
         assert_eq!(warnings("people\n\nname, age\nAda, 36\n", &options), [""; 0]);
+    }
+
+    #[test]
+    fn other_delimiter_causes_a_warning() {
+        let options = ReadOptions {
+            format: Some(super::super::Format::Csv),
+            ..ReadOptions::default()
+        };
+        for (text, remedy) in [
+            ("Name;Price, EUR\nTea;1,50\n", "sep=;"),
+            ("Name\tCity, State\nAda\tAustin, TX\n", "--format tsv"),
+            ("id|n\na|1\n", "sep=|"),
+        ] {
+            assert!(warnings(text, &options).concat().contains(remedy), "{text}");
+        }
+        for text in [
+            "a;b,c\nx,y\n",
+            "sep=,\na;b,c\nx;y,z\n",
+            "Name;Place, zip;n\nTea;Bonn, 5;2\n",
+        ] {
+            assert_eq!(warnings(text, &options), [""; 0], "{text}");
+        }
+    }
+
+    #[test]
+    fn reordered_header_causes_a_warning() {
+        let warnings = |text| warnings(text, &ReadOptions::default()).concat();
+        assert!(warnings("id,n,m\na,x,y\nid,m,n\nb,y,x\n").contains("line 3"));
+        assert_eq!(warnings("id,n,m\nid,n,n\nid,n,m\n"), "");
     }
 
     #[test]
