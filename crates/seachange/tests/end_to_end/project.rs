@@ -178,6 +178,10 @@ async fn failed_checks_leave_previous_change_open() {
     declare_counter(root, 3, "name", "shape = 2\nconverts = [1]", "");
     line.error(6, "destructive", &apply);
     line.ok(&["change", "revert", "counter"]);
+
+    declare_counter(root, 4, "name", "schema = { type = 'string' }", "");
+    line.error(6, "change_stuck", &apply);
+    line.error(6, "blocked", &apply);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,6 +204,8 @@ async fn interrupted_trial_is_resumed_or_replaced() {
         trials[0] < trials[1] && trials[1] < trials[2] && trials[2] == trials[3],
         "{trials:?}"
     );
+    line.error(6, "blocked", &["app", "upgrade", "counter", apply[1]]);
+    assert_mentions(&line.ok(&["change", "show", "counter"]), &["trial"]);
     let running = line.follow(&apply);
     until(&environment, "the switch", || {
         line.ok(&["send", "counter", "count", "\"home\""]);

@@ -11,7 +11,7 @@ use super::already_deployed::{self, AlreadyDeployed};
 use super::change::report_discards;
 use super::change_progress::Watch;
 use super::package::{Package, PackagedCode, PlanOptions};
-use super::rehearsal::RehearsalFlags;
+use super::rehearsal::{RehearsalFlags, is_trial};
 use super::{dry_run, repeated, trial};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
@@ -199,6 +199,12 @@ async fn resume_existing(
             let result = serde_json::json!({ "application": name, "version": version, "in_force": true });
             let text = format!("{name} version {version} is already active: there is nothing to do");
             return flags.print(&result, text);
+        }
+        AlreadyDeployed::InProgress(change) if is_trial(&change) => {
+            let id = change.id;
+            let what = format!("change {id} is a trial of this version, which never switches");
+            let remedy = format!("Run `seachange apply` to complete the deployment, or `seachange change abort {id}`.");
+            return Err(CliError::new(Exit::Blocked, what, remedy).into());
         }
         AlreadyDeployed::InProgress(change) => {
             if let Some(options) = options {

@@ -1,7 +1,17 @@
 //! Flags for a rehearsal, which runs the next version on live commands before it becomes active.
 
-use client::wire::RehearsalRequest;
-use machine::Expected;
+use client::wire::{ChangeRecord, RehearsalRequest};
+use machine::{Expected, RehearsalPlan};
+
+/// The `differences_max` that identifies a trial of `seachange apply`, without and with data verification. A change's record
+/// shows neither that option nor that its rehearsal is endless.
+pub(crate) const TRIAL_MARKERS: [u64; 2] = [RehearsalPlan::ENDLESS + 1, RehearsalPlan::ENDLESS + 2];
+
+/// Returns whether a change is a trial of `seachange apply`, which never switches.
+pub(crate) fn is_trial(change: &ChangeRecord) -> bool {
+    let marker = change.rehearsal.as_ref().and_then(|it| it.asked.differences_max);
+    marker.is_some_and(|it| TRIAL_MARKERS.contains(&it))
+}
 
 /// The flags that configure a rehearsal.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -16,6 +16,7 @@ use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
 use crate::commands::apps::change_progress::stuck;
 use crate::commands::apps::package::{Package, PlanOptions};
+use crate::commands::apps::rehearsal::is_trial;
 use crate::commands::apps::{dry_run, rehearsal, repeated};
 
 /// One concurrent deployment invalidates at most a comparison for each of its stages.
@@ -64,7 +65,15 @@ pub(super) async fn compare<'a>(
         let package = Package::read(&directory.join(&declared.path), declared.native)?;
         let (change, app) = (latest().await?, find_app(name, target).await?);
         let compared = compare_with(app.as_ref(), name, declared, package, target).await;
-        if progress(&app) == progress(&find_app(name, target).await?) && change == latest().await? {
+        let (before, after) = (progress(&app), progress(&find_app(name, target).await?));
+        if before
+            .zip(after)
+            .is_some_and(|((before, ..), (after, ..))| after < before)
+        {
+            let reason = "it was reverted or removed during the comparison. To deploy it anyway, repeat the command";
+            return Ok(Difference::new("application", name, true).blocked(reason));
+        }
+        if before == after && change == latest().await? {
             return compared;
         }
     }
@@ -104,7 +113,7 @@ async fn compare_with<'a>(
                 open.inspect(|it| warn_if_unconfirmed(it, target));
                 return competing_change(name, target).await;
             }
-            Some(AlreadyDeployed::InProgress(change)) if !trial::is_trial(&change) => {
+            Some(AlreadyDeployed::InProgress(change)) if !is_trial(&change) => {
                 return Ok(resume(*change, options, difference, target).await);
             }
             Some(AlreadyDeployed::InProgress(_)) | None => match withdrawal(app, version) {
@@ -115,7 +124,7 @@ async fn compare_with<'a>(
     }
     let mut changes = admin.changes().await?.changes;
     changes.retain(|it| it.application == name);
-    let running = changes.iter().find(|it| is_preparing(it) && !trial::is_trial(it));
+    let running = changes.iter().find(|it| is_preparing(it) && !is_trial(it));
     // Without a previous change, the dry run reports it.
     difference.blockers.extend(previous.and(running).map(in_progress));
     let aborted = changes
@@ -159,7 +168,7 @@ async fn deploy(
     };
     match already_deployed::find(admin, &app, package).await {
         Ok(Some(AlreadyDeployed::Active(None))) => Ok(()),
-        Ok(Some(AlreadyDeployed::InProgress(change))) if trial::is_trial(&change) => Err(error),
+        Ok(Some(AlreadyDeployed::InProgress(change))) if is_trial(&change) => Err(error),
         Ok(Some(AlreadyDeployed::Active(Some(change)) | AlreadyDeployed::InProgress(change))) => {
             repeated::require_options(admin, &wait(change.id, target).await?, options).await
         }
@@ -282,6 +291,13 @@ async fn wait(change: u64, target: &Target<'_>) -> anyhow::Result<ChangeRecord> 
         })
         .await
         .inspect(|it| warn_if_unconfirmed(it, target))
+        .map_err(|mut error| {
+            // A repeated run finds the same change during its comparison, and must exit in the same way.
+            if let Some(stuck) = error.downcast_mut::<CliError>().filter(|it| it.code == "change_stuck") {
+                stuck.exit = Exit::Blocked;
+            }
+            error
+        })
 }
 
 impl Declaration {

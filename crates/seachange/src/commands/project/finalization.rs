@@ -10,6 +10,7 @@ use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::commands::apps::change::finalization_findings;
 use crate::commands::apps::package::{Package, PlanOptions};
+use crate::commands::apps::rehearsal::is_trial;
 
 /// A concurrent run can start a trial just before this run starts its own, and again just before it finalizes.
 const ATTEMPTS_MAX: usize = 5;
@@ -76,15 +77,15 @@ impl Finalization {
         if checks.is_empty() {
             return Ok(());
         }
-        if trial::is_possible(next, options, target).await? {
+        if let Some(obstacle) = trial::obstacle(next, options, target).await? {
+            difference.destructive.push(format!(
+                "change {id} is finalized before the checks of version {version} ({checks}). A trial is not possible: {obstacle}"
+            ));
+        } else {
             difference
                 .details
                 .insert(0, format!("run a trial of version {version}: {checks}"));
             self.trial = Some(options.clone());
-        } else {
-            difference.destructive.push(format!(
-                "change {id} is finalized before version {version} has passed these checks, which cannot run while that change is open: {checks}"
-            ));
         }
         Ok(())
     }
@@ -110,7 +111,7 @@ impl Finalization {
                 }
                 Ok(_) | Err(_) => {}
             }
-            if attempts == ATTEMPTS_MAX || !latest.is_some_and(|it| it.id > newest_seen && trial::is_trial(&it)) {
+            if attempts == ATTEMPTS_MAX || !latest.is_some_and(|it| it.id > newest_seen && is_trial(&it)) {
                 return Err(error);
             }
         }
@@ -148,7 +149,7 @@ impl Finalization {
 }
 
 fn running_trial(latest: Option<ChangeRecord>) -> Option<ChangeRecord> {
-    latest.filter(|it| trial::is_trial(it) && !it.stage.is_final())
+    latest.filter(|it| is_trial(it) && !it.stage.is_final())
 }
 
 async fn findings(change: u64, target: &Target<'_>) -> anyhow::Result<Vec<String>> {

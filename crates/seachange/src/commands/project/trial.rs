@@ -10,32 +10,32 @@ use crate::cli::exit::{CliError, Exit};
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
 use crate::commands::apps::change_progress::stuck;
 use crate::commands::apps::package::{Package, PlanOptions};
+use crate::commands::apps::rehearsal::{TRIAL_MARKERS, is_trial};
 use crate::commands::apps::{dry_run, repeated};
 
-/// The `differences_max` that identifies a trial, without and with data verification. A change's record shows neither that
-/// option nor that its rehearsal is endless.
-const MARKERS: [u64; 2] = [RehearsalPlan::ENDLESS + 1, RehearsalPlan::ENDLESS + 2];
 /// The reason for the abort of a successful trial. It tells concurrent runs the result.
 const PASSED: &str = "it was a trial, and has passed";
-
-pub(super) fn is_trial(change: &ChangeRecord) -> bool {
-    let marker = change.rehearsal.as_ref().and_then(|it| it.asked.differences_max);
-    marker.is_some_and(|it| MARKERS.contains(&it))
-}
 
 /// Returns whether a change is a trial that has ended successfully.
 pub(super) fn has_passed(change: &ChangeRecord) -> bool {
     is_trial(change) && change.history.last().is_some_and(|it| it.what.contains(PASSED))
 }
 
-/// Returns whether the cluster accepts a trial of the version, which must have the table layout of the active one.
-pub(super) async fn is_possible(package: &Package, options: &PlanOptions, target: &Target<'_>) -> anyhow::Result<bool> {
-    if target.admin.status().await?.level < Feature::Replacements.level().0 {
-        return Ok(false);
+/// Returns the reason why the cluster would reject a trial of the version, if there is one.
+pub(super) async fn obstacle(
+    package: &Package,
+    options: &PlanOptions,
+    target: &Target<'_>,
+) -> anyhow::Result<Option<String>> {
+    let level = Feature::Replacements.level().0;
+    if target.admin.status().await?.level < level {
+        return Ok(Some(format!("it requires level {level}")));
     }
     let preview = dry_run::preview(&target.admin, package, &plan_options(options), target.environment).await?;
     let mut refused = preview.checks.iter().filter(|it| it.verdict == Verdict::Refused);
-    Ok(refused.all(|it| it.name == "no_other_change"))
+    let reason = refused.find(|it| it.name != "no_other_change");
+    // The later sentences are advice for `app upgrade --replace`.
+    Ok(reason.and_then(|it| it.what.split(". ").next()).map(str::to_owned))
 }
 
 /// Returns the id of a trial of the upgrade. That is `running` if an interrupted or concurrent run has started the same trial.
@@ -108,7 +108,7 @@ fn rehearsal(options: &PlanOptions) -> RehearsalRequest {
         ..RehearsalRequest::default()
     };
     RehearsalRequest {
-        differences_max: Some(MARKERS[usize::from(options.verify_data)]),
+        differences_max: Some(TRIAL_MARKERS[usize::from(options.verify_data)]),
         ..options.rehearse.clone().unwrap_or(idle)
     }
 }
@@ -128,7 +128,10 @@ fn plan_options(options: &PlanOptions) -> PlanOptions {
 fn finding(trial: &ChangeRecord) -> Option<String> {
     let mut upgrade = trial.clone();
     upgrade.rehearsal.as_mut()?.asked.differences_max = None;
-    stuck(&upgrade).map(|it| it.what)
+    let what = stuck(&upgrade)?.what;
+    // The advice is for a change that still runs.
+    let (problem, _) = what.rsplit_once(": update or delete").unwrap_or((&what, ""));
+    Some(problem.replacen(" is blocked", " was blocked", 1))
 }
 
 /// Returns whether the upgrade itself would switch now.
