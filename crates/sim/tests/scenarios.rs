@@ -7,13 +7,48 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use sim::explore::run_isolated;
 use sim::script::Script;
 
-/// The scenarios that take more than 12 CPU seconds. Only full runs include them.
-const SLOW: [&str; 5] = [
+/// The scenarios that take more than 4 CPU seconds. Only full runs include them.
+const SLOW: &[&str] = &[
+    "backup-retention-keeps-its-window",
+    "cluster-revert-keeps-later-values",
+    "cutovers-keep-both-layouts",
+    "dead-voters-are-removed",
+    "deposed-leader-reaches-one-follower",
+    "disk-full-at-restart",
+    "entry-that-fails-everywhere-is-skipped",
+    "high-latency-network",
+    "hung-peer-connection",
+    "kafka-import-survives-failovers",
     "laggard-gets-a-snapshot-of-a-newer-version",
+    "leader-exit-is-detected-early",
+    "leadership-leaves-a-slow-node",
+    "lost-voter-does-not-block-upgrade",
+    "member-and-replacement-crash",
+    "older-binary-meets-a-newer-level",
     "outdated-refusal-is-not-reported",
+    "planned-voter-never-joins",
+    "rebuilt-node-does-not-vote",
+    "rehearsal-blocks-a-version-that-traps",
     "rehearsal-detects-broken-version",
+    "remainders-reach-the-first-cluster",
+    "remainders-reach-the-second-cluster",
+    "removed-members-do-not-disturb",
+    "replacement-during-partition",
+    "rerun-follows-deletions-and-swaps",
+    "restored-value-displaces-a-moved-value",
     "retry-lands-on-the-new-leader",
+    "rolling-upgrade-is-superseded",
+    "state-that-only-some-histories-produce",
+    "status-reports-each-fault",
+    "stopped-reverse-migration-continues",
+    "switch-rejects-a-changed-row",
+    "timers-fire-once-across-takeovers",
+    "torn-tail-and-flipped-bit",
+    "trimmed-stream-and-a-laggard",
+    "unique-values-survive-failovers",
     "upgrade-with-unconverted-rows",
+    "vote-waits-for-queued-appends",
+    "wiped-member-is-replaced",
 ];
 
 fn main() -> ExitCode {
