@@ -122,10 +122,12 @@ pub(crate) fn needs_check(
     if shape_in(from) != Some(table.shape) || original.and_then(shape_in).is_some_and(|shape| shape != table.shape) {
         return true;
     }
-    // The new version also converts the rows that the background conversion has not reached.
+    // The new version also converts the rows that the background conversion has not reached. Finalizing an open change
+    // restarts a conversion that has failed rows.
+    let is_open = catalog.applications.get(name).is_some_and(|it| it.reversible.is_some());
     let conversion = catalog.conversions.get(name).and_then(|it| it.get(&table.name));
     let converts = !table.converts.is_empty() || !table.chain(contract).is_empty();
-    if converts && conversion.is_some_and(|it| it.done.is_none()) {
+    if converts && conversion.is_some_and(|it| it.done.is_none() || (is_open && it.failed > 0)) {
         return true;
     }
     // Even a compatible schema can declare a name under which rows hold a reverted or dropped field of another type.

@@ -147,6 +147,21 @@ fn unconverted_rows_are_checked_again() {
 }
 
 #[test]
+fn failed_conversion_is_checked_before_finalization() {
+    let (mut shop, mut unchecked) = (shop_at(LEVEL_MAX), reshaped());
+    unchecked.skip_scan = true;
+    shop.put("items", "a", json!({"bad": 2}));
+    shop.deploy(&unchecked);
+    shop.settle();
+    shop.plan(&reshaped());
+    assert_eq!(shop.run.blocked_by(shop.change), []);
+    shop.step(Step::Switch);
+    shop.plan(&reshaped().replacing());
+    let blockers = shop.run.blocked_by(shop.change);
+    assert_eq!(blockers.first().map(BlockerKind::code), Some("checked_rows"));
+}
+
+#[test]
 fn expired_rows_do_not_block() {
     let mut shop = shop_at(LEVEL_MAX);
     for (key, at) in [("a", 50_000), ("b", 90_000)] {
