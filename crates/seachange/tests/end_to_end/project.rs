@@ -173,7 +173,7 @@ async fn failed_checks_leave_previous_change_open() {
     let mut running = line.follow(&apply);
     running.until("ready");
     running.kill();
-    assert_mentions(&line.run(&["diff", apply[1]]).out, &["new indexes"]);
+    assert_mentions(&line.run(&["diff", apply[1]]).out, &["new indexes", "may discard"]);
 
     declare_counter(root, 3, "name", "shape = 2\nconverts = [1]", "");
     line.error(6, "destructive", &apply);

@@ -140,8 +140,8 @@ async fn compare_with<'a>(
     }));
     let preview = check(&package, &options, previous.is_some(), &mut difference, target).await?;
     let mut finalization = None;
-    if let Some(id) = previous.filter(|_| difference.blockers.is_empty()) {
-        finalization = Finalization::check(id, declared.finalize_previous_after, &mut difference, target).await?;
+    if let Some((id, app)) = previous.zip(app).filter(|_| difference.blockers.is_empty()) {
+        finalization = Finalization::check(id, app, declared.finalize_previous_after, &mut difference, target).await?;
     }
     if let Some(finalization) = &mut finalization {
         finalization

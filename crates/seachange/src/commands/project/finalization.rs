@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::wire::{AppManifest, ChangeRecord, PlanPreview, Stage};
+use client::wire::{AppManifest, ApplicationInfo, ChangeRecord, PlanPreview, Stage, VersionSwitch};
 
 use super::difference::Difference;
 use super::{Target, trial};
@@ -19,6 +19,8 @@ pub(super) struct Finalization {
     change: u64,
     /// The options of the next upgrade, if it must pass a trial first.
     trial: Option<PlanOptions>,
+    /// Whether the comparison has listed the values that the finalization discards.
+    is_previewed: bool,
 }
 
 impl Finalization {
@@ -26,13 +28,13 @@ impl Finalization {
     /// which the project file allows it.
     pub async fn check(
         id: u64,
+        app: &ApplicationInfo,
         after: Option<Duration>,
         difference: &mut Difference<'_>,
         target: &Target<'_>,
     ) -> anyhow::Result<Option<Self>> {
         let change = target.admin.change(id).await?;
-        let switch = change.history.iter().find(|it| Some(it.index) >= change.switch_index);
-        let switched_ms = switch.map_or(u64::MAX, |it| it.time_ms);
+        let switched_ms = latest_switch_ms(&change, &app.history).unwrap_or(u64::MAX);
         let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
         let name = &change.application;
         let obstacle = match after {
@@ -47,12 +49,18 @@ impl Finalization {
             Some(_) => {
                 difference.details.insert(0, format!("finalize change {id}"));
                 // The cluster rejects the dry run of a finalization during a trial. `perform` repeats it in any case.
-                if running_trial(target.latest_change(name).await?).is_none() {
+                let is_previewed = running_trial(target.latest_change(name).await?).is_none();
+                if is_previewed {
                     difference.destructive.extend(findings(id, target).await?);
+                } else {
+                    difference.warnings.push(format!(
+                        "finalizing change {id} may discard values, which cannot be listed while a trial is running"
+                    ));
                 }
                 return Ok(Some(Finalization {
                     change: id,
                     trial: None,
+                    is_previewed,
                 }));
             }
         };
@@ -143,9 +151,20 @@ impl Finalization {
                 .with_code("destructive")
                 .into());
         }
+        if target.allow_destructive && !self.is_previewed {
+            for finding in findings(self.change, target).await? {
+                output::progress(format!("warning: {}", output::one_line(&finding)));
+            }
+        }
         target.admin.finalize(self.change, None).await?;
         Ok(())
     }
+}
+
+/// Returns the time at which the open change's current version became active. A replacement has a later switch than the change.
+fn latest_switch_ms(change: &ChangeRecord, switches: &[VersionSwitch]) -> Option<u64> {
+    let index = switches.last()?.index;
+    change.history.iter().find(|it| it.index >= index).map(|it| it.time_ms)
 }
 
 fn running_trial(latest: Option<ChangeRecord>) -> Option<ChangeRecord> {
@@ -188,4 +207,24 @@ async fn remaining_checks(
         .filter(|(_, is_due)| *is_due)
         .map(|(name, _)| name)
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn replacement_restarts_the_age() {
+        let events = [(5, 100), (7, 200), (9, 300), (11, 400)];
+        let history = events.map(|(index, time)| json!({"index": index, "time_ms": time, "what": ""}));
+        let change = json!({
+            "id": 5, "kind": "application", "application": "ledger", "to": 3, "stage": "switched", "finalize": false,
+            "switch_index": 7, "blockers": [], "readiness": [], "history": history,
+        });
+        let switches = json!([{"index": 7, "version": 2}, {"index": 9, "version": 3}]);
+        let switches: Vec<VersionSwitch> = from_value(switches).unwrap();
+        assert_eq!(latest_switch_ms(&from_value(change).unwrap(), &switches), Some(300));
+    }
 }
