@@ -12,7 +12,7 @@ mod unchecked;
 mod unconverted;
 
 use client::Client;
-use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
+use client::wire::{AppManifest, ChangeRecord, Code, CommandOutcome, Stage};
 use host::NativeApplication;
 use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 
@@ -79,8 +79,13 @@ impl Deployer<'_> {
 
     /// Sends a command, and returns the version that applied it.
     async fn send(&self, command: &str) -> Result<u32, Finding> {
-        let submit = || self.client.submit(self.application, command, 1, "null");
-        let reply = self.context.retry(submit).await;
+        let submit = || async {
+            match self.client.submit(self.application, command, 1, "null").await {
+                Err(error) if error.code() == Code::MigrationFailed => Ok(Err((self.invariant, error.to_string()))),
+                other => other.map(Ok),
+            }
+        };
+        let reply = self.context.retry(submit).await?;
         ensure(reply.outcome == CommandOutcome::Applied, self.invariant, || {
             format!("entry {}: {}", reply.index, String::from_utf8_lossy(&reply.reply))
         })?;
