@@ -1,6 +1,7 @@
 #include "bindings.h"
 
 #include "abi.h"
+#include "collation.h"
 #include "heap.h"
 
 struct Call call;
@@ -133,6 +134,18 @@ BINDING(from_utf8) {
     return text;
 }
 
+BINDING(compare_text) {
+    Slice one, other;
+    if (!(one.bytes = (const uint8_t *)JS_ToCStringLen(js, &one.length, arguments[0])) ||
+        !(other.bytes = (const uint8_t *)JS_ToCStringLen(js, &other.length, arguments[1])))
+        return JS_EXCEPTION;
+    int order;
+    bool is_supported = collate(one, other, (unsigned)JS_VALUE_GET_INT(arguments[2]), &order);
+    JS_FreeCString(js, (const char *)one.bytes);
+    JS_FreeCString(js, (const char *)other.bytes);
+    return is_supported ? JS_NewInt32(js, order) : JS_UNDEFINED;
+}
+
 BINDING(write_log) {
     Slice line;
     if (!borrow_bytes(arguments[0], &line))
@@ -181,6 +194,7 @@ void add_bindings(JSValueConst native) {
     bind(native, "stringify", stringify, 2);
     bind(native, "toUtf8", to_utf8, 1);
     bind(native, "fromUtf8", from_utf8, 2);
+    bind(native, "collate", compare_text, 3);
     bind(native, "log", write_log, 1);
     bind(native, "mapStack", map_stack, 1);
     bind(native, "index", entry_index, 0);

@@ -47,7 +47,14 @@ static bool skip_character(const uint8_t **at, const uint8_t *end) {
 }
 
 bool is_utf8(Slice text) {
-    for (const uint8_t *at = text.bytes, *end = at + text.length; at < end;) {
+    const uint8_t *at = text.bytes, *end = at + text.length;
+    // Most keys and names are ASCII.
+    for (uint32_t word; end - at >= 4; at += 4) {
+        memcpy(&word, at, 4);
+        if (word & 0x80808080)
+            break;
+    }
+    while (at < end) {
         if (*at < 0x80)
             at++;
         else if (!skip_character(&at, end))

@@ -35,7 +35,17 @@ static inline Slice slice_of_text(const char *text) {
 }
 
 static inline bool slices_equal(Slice one, Slice other) {
-    return one.length == other.length && memcmp(one.bytes, other.bytes, one.length) == 0;
+    if (one.length != other.length)
+        return false;
+    // The library's memcmp compares single bytes. With a constant size, the compiler replaces it with one comparison.
+    size_t at = 0;
+    for (; at + 4 <= one.length; at += 4)
+        if (memcmp(one.bytes + at, other.bytes + at, 4) != 0)
+            return false;
+    for (; at < one.length; at++)
+        if (one.bytes[at] != other.bytes[at])
+            return false;
+    return true;
 }
 
 // Returns the end of the buffer, at which `additional` bytes can be written.

@@ -1,10 +1,12 @@
 // The bindings for tables and streams.
 #include "abi.h"
 #include "bindings.h"
+#include "cursor.h"
+#include "engine.h"
 #include "heap.h"
 #include "unknown.h"
 
-// The size of the buffer for one row or one page of a scan. A larger row is read again, into a buffer of its own size.
+// The size of the buffer for one row. A larger row is read again, into a buffer of its own size.
 #define READ_BYTES ((size_t)32 << 10)
 
 // Gets the name of a table or stream, and a key, from the first two arguments.
@@ -72,6 +74,7 @@ BINDING(put) {
     if (!encode(schema_of(arguments[2]), arguments[3], unknown_find(table, key), &document))
         return throw_row_mismatch("the new row \"", table, key);
     host_put(table.bytes, table.length, key.bytes, key.length, document.bytes, document.length);
+    cursor_record_write(table, key);
     buffer_free(&document);
     release_row(arguments, table, key);
     return JS_UNDEFINED;
@@ -82,6 +85,7 @@ BINDING(delete_row) {
     if (!borrow_row(arguments, &table, &key))
         return JS_EXCEPTION;
     host_delete(table.bytes, table.length, key.bytes, key.length);
+    cursor_record_write(table, key);
     unknown_forget(table, key);
     release_row(arguments, table, key);
     return JS_UNDEFINED;
@@ -102,74 +106,64 @@ BINDING(emit) {
     return JS_UNDEFINED;
 }
 
-// Reads a byte string that is preceded by its length, and advances `*at` past it.
-static Slice take_slice(const uint8_t **at) {
-    Slice slice = {*at + 4, 0};
-    memcpy(&slice.length, *at, 4);
-    *at = slice.bytes + slice.length;
-    return slice;
+// The class of the objects that own a cursor. An iteration that is abandoned releases its cursor with the object.
+static JSClassID cursor_class;
+// An object with the properties of a row, for `engine_object_like`.
+static JSValue row_model;
+
+static void finalize_cursor(JSRuntime *runtime, JSValueConst object) {
+    cursor_close(JS_GetOpaque(object, cursor_class));
 }
 
-// Appends the key and the document of each row in a page to `rows`. Returns the last position, or null bytes.
-static Slice decode_page(const Schema *schema, Slice source, Slice page, JSValueConst rows) {
-    // The name of an index is TABLE/INDEX. Only the name of a virtual table starts with a slash.
-    const uint8_t *slash = memchr(source.bytes, '/', source.length);
-    bool is_index = slash && slash != source.bytes;
-    Slice table = {source.bytes, is_index ? (size_t)(slash - source.bytes) : source.length}, position = {0};
-    uint32_t count = 0;
-    for (const uint8_t *at = page.bytes; at < page.bytes + page.length;) {
-        position = take_slice(&at);
-        size_t skipped = is_index ? 2 + (size_t)(position.bytes[0] << 8 | position.bytes[1]) : 0;
-        Slice key = {position.bytes + skipped, position.length - skipped};
-        JSValue document = decode_row(schema, table, key, take_slice(&at));
-        if (JS_IsException(document))
-            return (Slice){0};
-        JS_DefinePropertyValueUint32(js, rows, count++, key_value(key), JS_PROP_C_W_E);
-        JS_DefinePropertyValueUint32(js, rows, count++, document, JS_PROP_C_W_E);
-    }
-    return position;
-}
-
-BINDING(scan) {
-    Slice source, start, end = {NULL, ABSENT};
-    uint32_t limit, reverse = (uint32_t)JS_ToBool(js, arguments[5]);
-    if (JS_ToUint32(js, &limit, arguments[4]) || !borrow_row(arguments, &source, &start) ||
-        (!JS_IsUndefined(arguments[2]) && !borrow_bytes(arguments[2], &end)))
+BINDING(open_cursor) {
+    Range range = {.end = {NULL, ABSENT}, .reverse = JS_ToBool(js, arguments[4])};
+    double limit;
+    if (JS_ToFloat64(js, &limit, arguments[3]) || !borrow_row(arguments, &range.source, &range.start) ||
+        (!JS_IsUndefined(arguments[2]) && !borrow_bytes(arguments[2], &range.end)))
         return JS_EXCEPTION;
-    uint8_t *page = NULL;
-    int64_t length = -(int64_t)READ_BYTES;
-    while (length < 0) {
-        page = heap_resize(page, (size_t)-length);
-        length = host_scan(source.bytes, source.length, start.bytes, start.length, end.bytes, end.length, limit, reverse,
-                           page, (size_t)-length);
-    }
-    JSValue result = JS_UNDEFINED;
-    if (length > 0) {
-        JSValue rows = JS_NewArray(js);
-        Slice last = decode_page(schema_of(arguments[3]), source, (Slice){page, (size_t)length}, rows);
-        if (!last.bytes)
-            return JS_EXCEPTION;
-        // The smallest position after the last one has an additional zero byte.
-        Buffer next = {0};
-        buffer_append(&next, last);
-        buffer_push(&next, 0);
-        // Only a command can write, and then needs the position of an earlier row to read the rest again.
-        JSValue raw = call.can_write ? JS_NewUint8ArrayCopy(js, page, (size_t)length) : JS_UNDEFINED;
-        JSValue parts[] = {rows, JS_NewUint8ArrayCopy(js, next.bytes, next.length - reverse), JS_NewInt64(js, length), raw};
-        result = JS_NewArrayFrom(js, 4, parts);
-        buffer_free(&next);
-    }
-    heap_free(page);
-    release_bytes(arguments[2], end);
-    release_row(arguments, source, start);
-    return result;
+    range.limit = limit < UINT32_MAX ? (uint32_t)limit : UINT32_MAX;
+    JSValue object = JS_NewObjectClass(js, cursor_class);
+    JS_SetOpaque(object, cursor_open(range, call.can_write));
+    release_bytes(arguments[2], range.end);
+    release_row(arguments, range.source, range.start);
+    return object;
+}
+
+// Returns a row whose key is not UTF-8.
+static JSValue binary_row(Slice key, JSValue key_bytes, JSValue document) {
+    Buffer text = {0};
+    buffer_append_lossy(&text, key);
+    JSValue row = JS_NewObject(js);
+    JS_DefinePropertyValueStr(js, row, "key", JS_NewStringLen(js, (const char *)text.bytes, text.length), JS_PROP_C_W_E);
+    JS_DefinePropertyValueStr(js, row, "keyBytes", key_bytes, JS_PROP_C_W_E);
+    JS_DefinePropertyValueStr(js, row, "document", document, JS_PROP_C_W_E);
+    buffer_free(&text);
+    return row;
+}
+
+BINDING(next_row) {
+    StoredRow row;
+    if (!cursor_advance(JS_GetOpaque(arguments[0], cursor_class), &row))
+        return JS_UNDEFINED;
+    JSValue document = decode_row(schema_of(arguments[1]), row.table, row.key, row.document);
+    if (JS_IsException(document))
+        return JS_EXCEPTION;
+    JSValue values[] = {key_value(row.key), document};
+    return JS_IsString(values[0]) ? engine_object_like(js, row_model, values) : binary_row(row.key, values[0], document);
 }
 
 void add_table_bindings(JSValueConst native) {
+    JSRuntime *runtime = JS_GetRuntime(js);
+    JS_NewClass(runtime, JS_NewClassID(runtime, &cursor_class),
+                &(JSClassDef){.class_name = "Cursor", .finalizer = finalize_cursor});
+    row_model = JS_NewObject(js);
+    JS_DefinePropertyValueStr(js, row_model, "key", JS_UNDEFINED, JS_PROP_C_W_E);
+    JS_DefinePropertyValueStr(js, row_model, "document", JS_UNDEFINED, JS_PROP_C_W_E);
     bind(native, "get", get, 3);
     bind(native, "has", has, 2);
     bind(native, "put", put, 4);
     bind(native, "delete", delete_row, 2);
     bind(native, "emit", emit, 4);
-    bind(native, "scan", scan, 6);
+    bind(native, "openCursor", open_cursor, 5);
+    bind(native, "nextRow", next_row, 2);
 }

@@ -9,11 +9,14 @@ export const KINDS = [
   ...["enum", "array", "record", "object", "union", "optional", "nullable", "refined", "standard"],
 ] as const;
 
+/** The flags of runtime/collation.h. */
+export const COLLATION = { numeric: 1, upperFirst: 2, posix: 4 };
+
 /** The address of a schema in the runtime. */
 type Handle = number;
 
-/** A page of a scan: alternating keys and documents, the bound from which to continue, its size, and the host's bytes. */
-type Page = [rows: unknown[], next: Uint8Array, bytes: number, raw: Uint8Array | undefined];
+/** An iteration over a table or an index. The runtime closes it when it is no longer referenced. */
+type Cursor = object;
 
 /** The functions that the runtime calls. They read their input with `input`, and write their result with `output`. */
 export interface Dispatcher {
@@ -35,6 +38,8 @@ interface Native {
   toUtf8: (text: Key) => Uint8Array;
   /** Returns `undefined` if `fatal` is set and the bytes are not UTF-8. */
   fromUtf8: (bytes: Key, fatal: boolean) => string | undefined;
+  /** Returns `undefined` if the order depends on a character beyond printable ASCII. */
+  collate: (one: string, other: string, flags: number) => number | undefined;
   log: (line: string) => void;
   mapStack: (stack: string) => string;
   time: () => number;
@@ -46,14 +51,10 @@ interface Native {
   put: (table: string, key: Key, schema: Handle, document: unknown) => void;
   delete: (table: string, key: Key) => void;
   emit: (stream: string, key: Key | null, schema: Handle, event: unknown) => void;
-  scan: (
-    source: string,
-    start: Key,
-    end: Key | undefined,
-    schema: Handle,
-    limit: number,
-    reverse: boolean,
-  ) => Page | undefined;
+  /** `limit` must be at least 1. */
+  openCursor: (source: string, start: Key, end: Key | undefined, limit: number, reverse: boolean) => Cursor;
+  /** Returns a `Row`, or `undefined` at the end of the range. */
+  nextRow: (cursor: Cursor, schema: Handle) => object | undefined;
 }
 
 /** In Node.js, a test can import an application's declarations, but only a `MemoryHost` can run its handlers. */

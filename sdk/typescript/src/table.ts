@@ -2,7 +2,9 @@ import { native, type Key } from "./native.js";
 import { scanIndex, scanKeys, type IndexRange, type KeyRange, type Row } from "./scan.js";
 import { INTEGER, type Schema } from "./schema.js";
 import { logTime } from "./time.js";
-import { beforeWrite } from "./writes.js";
+
+// Looking these up in every call would cost fuel in loops that write.
+const { put: putRow, delete: deleteRow } = native;
 
 export interface Index {
   /** The indexed fields, most significant first. Each is a JSON pointer with an optional leading slash. */
@@ -96,14 +98,12 @@ export class Table<T, I extends string = string> {
    * that the schema does not declare are preserved. To discard them, delete the row first.
    */
   put(key: Key, document: T): void {
-    beforeWrite(this.name, key);
-    native.put(this.name, key, this.schema.handle, document);
+    putRow(this.name, key, this.schema.handle, document);
   }
 
   /** Deletes a row, if it exists. */
   delete(key: Key): void {
-    beforeWrite(this.name, key);
-    native.delete(this.name, key);
+    deleteRow(this.name, key);
   }
 
   /** Writes a row that expires at the given log time. */
@@ -114,14 +114,12 @@ export class Table<T, I extends string = string> {
 
   /** Sets the expiry time of a row, in milliseconds since the Unix epoch. */
   expire(key: Key, atMs: number): void {
-    beforeWrite(this.name, key);
-    native.put(`/until/${this.name}`, key, INTEGER.handle, logTime(atMs));
+    putRow(`/until/${this.name}`, key, INTEGER.handle, logTime(atMs));
   }
 
   /** Removes the expiry time of a row. */
   keep(key: Key): void {
-    beforeWrite(this.name, key);
-    native.delete(`/until/${this.name}`, key);
+    deleteRow(`/until/${this.name}`, key);
   }
 
   expiresAt(key: Key): number | undefined {

@@ -6,6 +6,7 @@ import { MemoryHost } from "seachange-sdk/testing";
 
 import * as app from "./fixture/app.js";
 import * as shop from "./fixture/shop.js";
+import { interleaving } from "./interleaving.js";
 import { INDEX_SCANS, KEY_SCANS, LOOPS, PEOPLE } from "./scans.js";
 
 const start = (entry = "app") => new MemoryHost({ project: import.meta.dirname, entry: `fixture/${entry}.ts` });
@@ -249,6 +250,20 @@ test("Zod validates a payload", () => {
 for (const [name, [code, visited]] of Object.entries(LOOPS)) {
   test(`loop handles ${name}`, () => assert.deepEqual(start().apply(app.evaluate, code), visited));
 }
+
+test("interleaved iterations see every write", () => {
+  const host = start();
+  for (let seed = 1; seed <= 100; seed++) assert.ok(Number(host.apply(app.evaluate, interleaving(seed))) > 40);
+});
+
+test("abandoned iterations release their memory", () => {
+  const code = `(() => {
+    values.put("large", "x".repeat(30_000));
+    for (let round = 0; round < 3000; round++) values.scan().next();
+    return true;
+  })()`;
+  assert.equal(start().apply(app.evaluate, code), true);
+});
 
 test("range cannot exceed the index's fields", () => {
   for (const range of [{ equals: ["Oslo", 1, 2] }, { equals: ["Oslo", 1], start: 2 }])

@@ -121,6 +121,32 @@ test("English collation matches Node.js", () => {
   agrees('[compare("é", "ü"), "é".toLocaleUpperCase("fr")].map((result) => result < 0 || result)');
 });
 
+test("every English locale collates as in Node.js", () => {
+  const words = `[...Array.from({ length: 95 }, (_, code) => String.fromCharCode(32 + code)), "", "\\t", "aB", "Ab", "ab",
+    "a2", "A02", "a10", "a 1", "a1b", "a1.5", "00", "9".repeat(254), "1".repeat(255), "0" + "1".repeat(254) + "01"]`;
+  const sorted = (locale: string, options?: object) =>
+    agrees(`((order) => ${words}.sort(order).map((word, at, all) => [word, order(all[at - 1] ?? "", word)]))
+      ((one, other) => compare(one, other, "${locale}", ${JSON.stringify(options)}))`);
+  const tags = `GB au 001 Latn-IN Dsrt GB-oxendict US-POSIX 840-posix US-u-va-posix GB-posix Latn-US-posix u-va-posix u-kn u-kn-false
+    GB-u-attr-kf-upper-kn-true u-kf-lower u-kn-false-kn US-posix-u-kn-kf-upper u-co-search u-co-emoji u-co-eor u-hc-h23
+    u-kf u-kn-maybe u-ka-shifted u-ks-level1 x-u-kn a-kn-u-ca-buddhist t-da`;
+  for (const tag of tags.split(/\s+/)) sorted(`en-${tag}`);
+  for (const options of combinations({ numeric: [true, false], caseFirst: ["upper", "false"] }))
+    for (const locale of ["en-GB", "en-u-kn-kf-upper"]) sorted(locale, options);
+});
+
+test("numbers in English regions match Node.js or throw", sameCldr, () => {
+  const letters = [..."ABCDEFGHIJKLMNOPQRSTUVWXYZ"];
+  const regions = [...letters.flatMap((first) => letters.map((second) => first + second)), "001", "150"];
+  const results = evaluate(`${JSON.stringify(regions)}.map((region) => {
+    try { return (-1234567.5).toLocaleString("en-" + region) } catch { return null } })`);
+  const written = regions.map((region) => (-1234567.5).toLocaleString(`en-${region}`));
+  assert.deepEqual(
+    results,
+    written.map((text) => (text === "-1,234,567.5" ? text : null)),
+  );
+});
+
 test("unsupported locales and options throw", () => {
   for (const [code, message] of [
     ['new Date().toLocaleDateString("en-GB")', /locale en-GB/],
@@ -130,7 +156,12 @@ test("unsupported locales and options throw", () => {
     ['dateFormat("en", { timeZoneName: "longGeneric" })', /timeZoneName/],
     ['(1).toLocaleString("en-US", { style: "currency", currency: "USD" })', /currency/],
     ['[1n].toLocaleString("de")', /locale de/],
-    ['compare("a2", "a10", undefined, { numeric: true })', /numeric/],
+    ['compare("a", "A", undefined, { sensitivity: "base" })', /sensitivity/],
+    ['compare("aa", "z", "da")', /locale da/],
+    ['compare("a", "b", "en_GB")', /locale en_GB/],
+    ['compare("a", "B", "en-US-posix-u-co-eor")', /locale/],
+    ['compare("a", "B", "en-US-x-lvariant-posix")', /locale/],
+    ['compare("1\\u0662", "2", "en-u-kn")', /ASCII/],
     ['compare("ä", "z", "en")', /ASCII/],
     ['compare("\\u212a", "k", "en")', /ASCII/],
     ['"i".toLocaleUpperCase("tr")', /locale tr/],

@@ -9,6 +9,7 @@ import { generateFiles } from "../src/build/manifest.js";
 import { buildModule } from "../src/build/snapshot.js";
 import { Cluster } from "./cluster.js";
 import { inNode, LIBRARY_USES, withPackages } from "./dates.js";
+import { interleaving } from "./interleaving.js";
 import { INDEX_SCANS, KEY_SCANS, LOOPS, PEOPLE } from "./scans.js";
 
 interface Outcome {
@@ -123,13 +124,35 @@ test("scans match those of the MemoryHost", async () => {
   for (const [range, keys] of INDEX_SCANS) assert.deepEqual(query("by-city", range), keys);
   for (const [name, [code, visited]] of Object.entries(LOOPS))
     assert.deepEqual((await evaluate(code)).reply, visited, name);
+  for (let seed = 1; seed <= 10; seed++) assert.equal((await evaluate(interleaving(seed))).outcome, "applied");
 });
 
-test("index loop rewrites 5,000 rows", async () => {
-  const fill = "for (let i = 0; i < 5000; i++) prices.put(`many${i}`, { price: 1e6 })";
-  const each = 'for (const { key } of prices.index("price", { equals: [1e6] }))';
-  for (const code of [fill, `${each} prices.put(key, { price: 1e6 })`, `${each} prices.delete(key)`])
-    assert.equal((await evaluate(`((prices) => { ${code} })(prices)`)).outcome, "applied", code);
+// The numbers are the most rows that each loop reaches in a module that is built with release 0.3.0, rounded up.
+test("loops that write reach as many rows as in 0.3.0", async () => {
+  const run = (code: string) => evaluate(`((prices, Refusal) => { ${code} })(prices, Refusal)`);
+  for (const first of [0, 6000]) {
+    const fill = `for (let i = ${first}; i < ${first + 6000}; i++) prices.put("many" + i, { price: 1e6 })`;
+    assert.equal((await run(fill)).outcome, "applied");
+  }
+  const [byKey, byPrice] = ['scan({ prefix: "m", limit })', 'index("price", { equals: [1e6], limit })'];
+  for (const [range, body, rows] of [
+    [byKey, 'prices.put("z" + key, document)', 9400],
+    [byKey, 'prices.put("z" + key, document); prices.delete(key)', 7900],
+    [byKey, "prices.put(key, document)", 9900],
+    [byPrice, 'prices.put("z" + key, { price: 1 })', 8900],
+    [byPrice, "prices.put(key, document)", 9900],
+    [byPrice, "prices.delete(key)", 11_100],
+  ] as const) {
+    // The refusal leaves the table as it was for the next loop.
+    const { outcome, code } = await run(`const limit = ${rows};
+      for (const { key, document } of prices.${range}) { ${body} }
+      throw new Refusal("finished", "")`);
+    assert.equal(code ?? outcome, "refused", `${range}: ${body}`);
+  }
+  assert.equal(
+    (await run('for (const { key } of prices.scan({ prefix: "m" })) prices.delete(key)')).outcome,
+    "applied",
+  );
 });
 
 test("date libraries work within the limits", async () => {

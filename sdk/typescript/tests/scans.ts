@@ -94,5 +94,6 @@ export const LOOPS: Record<string, [code: string, visited: number[]]> = {
     [100, 2, 101],
   ],
   "array elements": [loop('index("tag", { start: "a" })', 'prices.delete("k100")', TAGGED), [1, 1]],
+  "array elements with an expiry time": [loop('index("tag", { start: "a" })', "prices.expire(key, 2e12)", TAGGED), [1]],
   "rewritten array elements": [loop('index("tag", { start: "a" })', "prices.put(key, document)", TAGGED), [1]],
 };

@@ -38,6 +38,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/guest/intl/numbers.ts",
     "src/guest/intl/options.ts",
     "src/guest/intl/strings.ts",
+    "src/guest/intl/tag.ts",
     "src/guest/intl/zone-data.ts",
     "src/guest/intl/zone.ts",
     "src/guest/intl/zones.json",
@@ -59,7 +60,6 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/testing/store.ts",
     "src/testing/values.ts",
     "src/time.ts",
-    "src/writes.ts",
 ];
 
 #[cfg(test)]

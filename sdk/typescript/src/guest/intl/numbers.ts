@@ -1,6 +1,6 @@
 // Intl.NumberFormat and the toLocaleString methods of numbers and arrays, for decimal numbers in en-US.
 import { provideFormat } from "./namespace.js";
-import { readOptions, resolveLocale, unsupported, type Locales } from "./options.js";
+import { preferredLocale, readOptions, resolveLocale, unsupported, type Locales } from "./options.js";
 
 type Options = Intl.NumberFormatOptions;
 
@@ -28,6 +28,10 @@ const SUPPORTED = {
   unit: [],
   unitDisplay: [],
 };
+
+/** The English locales that write numbers as en-US does. The excluded regions have other separators or groups in CLDR. */
+const SAME_NOTATION =
+  /^en-(?!AT|BE|CH|CZ|DD|DE|DK|EE|ES|FI|FR|FX|GE|HU|ID|IN|IT|LT|LV|NL|NO|PL|PT|RO|SE|SI|SK|UA|ZA)([a-z]{2}|001|150)$/i;
 
 /** Returns the digits of `magnitude` × 10^`places`. Unlike `toFixed`, it rounds the decimal and not the binary value. */
 function scale(magnitude: number | bigint, places: number): string {
@@ -107,8 +111,9 @@ class NumberFormat {
 const formatDefault = new NumberFormat().format;
 
 function formatNumber(this: number | bigint, locales?: Locales, options?: Options): string {
-  const isDefault = options === undefined && (locales === undefined || locales === "en-US");
-  return (isDefault ? formatDefault : new NumberFormat(locales, options).format)(this.valueOf());
+  const isDefault = locales === undefined || locales === "en-US" || SAME_NOTATION.test(preferredLocale(locales));
+  if (isDefault && options === undefined) return formatDefault(this.valueOf());
+  return new NumberFormat(isDefault ? undefined : locales, options).format(this.valueOf());
 }
 
 /** Passes the locales and options on to each element, which QuickJS does not. */
