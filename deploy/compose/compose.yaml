@@ -4,7 +4,7 @@
 name: seachange
 
 x-container: &container
-  image: ${SEACHANGE_IMAGE:-seachange:0.4.0}
+  image: ${SEACHANGE_IMAGE:-seachange:0.5.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

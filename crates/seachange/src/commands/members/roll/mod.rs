@@ -36,7 +36,7 @@ const REQUIRED_HEALTHY_CHECKS: u32 = 4;
 #[command(after_help = "\
 Examples:
   seachange roll --restart 'ssh {host} systemctl restart seachange'
-  seachange roll --hold --expect-version 0.4.0 --restart 'ssh {host} systemctl restart seachange'
+  seachange roll --hold --expect-version 0.5.0 --restart 'ssh {host} systemctl restart seachange'
   seachange roll --dry-run
 
 Followers are restarted first, and the leader last. Before each restart, the cluster must be healthy (seachange status --check).
