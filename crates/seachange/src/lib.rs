@@ -1,8 +1,9 @@
-//! The Seachange binary as a library: node assembly, the embedding API and the CLI commands.
+//! The Seachange binary as a library: the CLI commands, and the embedding API of the crate `server`.
 
 pub mod cli;
 pub mod commands;
-pub mod server;
+
+pub use ::server;
 
 // Release 0.2.0 exported these modules from the crate root.
 #[doc(hidden)]

@@ -10,8 +10,8 @@ use client::wire::{Code, CommandOutcome, CommandReply, Consistency, RowAnswer};
 use client::{Admin, Client, Error, Options};
 use environment::Environment;
 use parking_lot::Mutex;
-use seachange::demo::ledger::TransferCommand;
 use serde_json::Value;
+use server::samples::ledger::TransferCommand;
 
 use crate::history::{History, Outcome};
 use crate::oracles::linearizable::Action;

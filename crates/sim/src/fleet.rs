@@ -12,9 +12,9 @@ use host::NativeApplication;
 use machine::{Cluster, LEVEL_MAX, Level, Status};
 use node::StartError;
 use parking_lot::Mutex;
-use seachange::server::assemble::{self, Assembled, Binary};
-use seachange::server::config::{Config, Flags, Options, Settings};
-use seachange::server::running::{Dependencies, Running};
+use server::assemble::{self, Assembled, Binary};
+use server::config::{Config, Flags, Options, Settings};
+use server::running::{Dependencies, Running};
 use store::log::Log;
 use store::state::Backend;
 

@@ -11,8 +11,8 @@ use client::{Admin, Client, Error, Options};
 use environment::Environment;
 use host::Registry;
 use machine::{Code, Digest};
-use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
-use seachange::demo::ledger::{Open, ledger_1, ledger_2};
+use server::operator::package::{Package, PackagedCode, PlanOptions};
+use server::samples::ledger::Open;
 
 use crate::clients::{ACCOUNTS, BALANCE, account};
 
@@ -92,8 +92,14 @@ pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
 
 fn load(application: &str, version: u32) -> anyhow::Result<Package> {
     match (application, version) {
-        ("ledger", 1) => ledger_1(),
-        ("ledger", 2) => ledger_2(),
+        ("ledger", 1) => Package::embedded(
+            include_str!("../../../apps/ledger-1/manifest.toml"),
+            include_bytes!("../../../apps/ledger-1/ledger.wasm"),
+        ),
+        ("ledger", 2) => Package::embedded(
+            include_str!("../../../apps/ledger-2/manifest.toml"),
+            include_bytes!("../../../apps/ledger-2/ledger.wasm"),
+        ),
         ("ledger", 3) => Package::embedded(
             include_str!("../../../apps/ledger-3/manifest.toml"),
             include_bytes!("../../../apps/ledger-3/ledger.wasm"),
@@ -114,7 +120,7 @@ fn load(application: &str, version: u32) -> anyhow::Result<Package> {
 
 /// Returns version 4 of the ledger, which is version 2 with indexes on its accounts.
 fn ledger_4() -> anyhow::Result<Package> {
-    let mut package = ledger_2()?;
+    let mut package = load("ledger", 2)?;
     package.manifest.version = 4;
     let indexes = [("balance", "balance/amount"), ("name", "last")];
     for table in &mut package.manifest.tables {
@@ -132,7 +138,7 @@ fn ledger_4() -> anyhow::Result<Package> {
 /// Returns version 5 of the ledger, which is like version 2 but moves all account fields to a new table of the same
 /// name.
 fn ledger_5() -> anyhow::Result<Package> {
-    let mut package = ledger_2()?;
+    let mut package = load("ledger", 2)?;
     package.manifest.version = 5;
     let mut moved = MoveDeclaration::new("accounts", "accounts");
     moved.fields = ["first", "last", "balance"].map(str::to_owned).to_vec();

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const WORKSPACE_CRATES: [(&str, &[&str]); 18] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 19] = [
     ("machine", &["record-batch"]),
     ("environment", &[]),
     ("store", &["machine", "environment", "record-batch"]),
@@ -27,6 +27,21 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 18] = [
     ("record-batch", &[]),
     ("sdk", &[]),
     (
+        "server",
+        &[
+            "machine",
+            "environment",
+            "store",
+            "host",
+            "node",
+            "edge",
+            "client",
+            "credentials",
+            "json",
+            "objects",
+        ],
+    ),
+    (
         "seachange",
         &[
             "machine",
@@ -40,6 +55,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 18] = [
             "json",
             "kafka",
             "objects",
+            "server",
         ],
     ),
     (
@@ -55,7 +71,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 18] = [
             "credentials",
             "kafka",
             "sdk",
-            "seachange",
+            "server",
             "sim-world",
         ],
     ),

@@ -33,7 +33,7 @@ const TESTS: [(&str, Test); 7] = [
 /// The libraries that clients and applications use, and their dependencies in the workspace.
 const LIBRARIES: [&str; 6] = ["client", "credentials", "environment", "json", "record-batch", "sdk"];
 /// The other crates on which `seachange` depends.
-const SERVER_CRATES: [&str; 7] = ["edge", "host", "kafka", "machine", "node", "objects", "store"];
+const SERVER_CRATES: [&str; 8] = ["edge", "host", "kafka", "machine", "node", "objects", "server", "store"];
 
 /// Runs the named tests, or all of them.
 pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {

@@ -1,15 +1,20 @@
-//! Connects client commands to a cluster, and maps client errors to messages and exit codes.
+//! Connects client commands to a cluster.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use client::wire::{Code, Health, Member, Problem, Status};
+use client::wire::Health;
 use client::{Admin, Client, HttpRequest};
 use environment::Environment;
 use futures::FutureExt;
 use serde::Serialize;
+pub use server::operator::connection::{
+    admin_at, client_at, fetch_status, health_of, is_from_member, metrics_of, status_of,
+};
+use server::operator::connection::{options, usage};
+pub use server::operator::explanation::{explain, explain_plan, explained, reason};
 
-use super::exit::{CliError, Exit};
+use super::exit::CliError;
 use super::output;
 use super::quantity::seconds_within;
 
@@ -36,9 +41,6 @@ pub struct ClusterFlags {
     #[arg(long)]
     pub here: bool,
 }
-
-/// Timeout for status requests, which are sent repeatedly to many nodes.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterFlags {
     /// Prints a command's result: `value` with `--json`, and otherwise `text`.
@@ -204,195 +206,6 @@ async fn run_probe(
     Ok((!passes).then(|| health.reason.unwrap_or_default()))
 }
 
-fn options(addresses: &[String]) -> client::Options {
-    // A trailing comma in the list produces an empty address.
-    let addresses = addresses.iter().filter(|address| !address.is_empty());
-    client::Options::new(addresses).named(concat!("seachange ", env!("CARGO_PKG_VERSION")))
-}
-
-fn usage(error: &client::Error) -> CliError {
-    CliError::usage(format!("invalid --at: {error}"), "")
-}
-
-/// Returns a client for the administrative API of the cluster at these addresses.
-///
-/// # Errors
-/// An address is invalid.
-pub fn admin_at(addresses: &[String], environment: &Environment) -> anyhow::Result<Admin> {
-    Ok(Admin::new(environment.clone(), options(addresses)).map_err(|error| usage(&error))?)
-}
-
-/// Returns a client for sending commands to the cluster at these addresses.
-///
-/// # Errors
-/// An address is invalid.
-pub fn client_at(addresses: &[String], environment: &Environment) -> anyhow::Result<Client> {
-    Ok(Client::connect(environment.clone(), options(addresses)).map_err(|error| usage(&error))?)
-}
-
-/// Returns the status of the node at `address`, or `None` if it does not respond.
-pub async fn status_of(address: &str, environment: &Environment) -> Option<Status> {
-    fetch_status(address, environment).await.ok()
-}
-
-/// Returns whether `status` comes from the given member of the given cluster.
-#[must_use]
-pub fn is_from_member(status: &Status, member: &Member, cluster: &str) -> bool {
-    status.node == member.node && status.cluster == cluster
-}
-
-/// Returns the status of the node at `address`, without falling back to another node.
-///
-/// # Errors
-/// The node did not respond within a short timeout.
-pub async fn fetch_status(address: &str, environment: &Environment) -> Result<Status, client::Error> {
-    status_client(address, environment)?.status().await
-}
-
-fn status_client(address: &str, environment: &Environment) -> Result<Admin, client::Error> {
-    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
-    Admin::new(environment.clone(), options)
-}
-
-/// Returns the readiness of the node at `address`, or `None` if it does not respond.
-pub async fn health_of(address: &str, environment: &Environment) -> Option<Health> {
-    let admin = status_client(address, environment).ok()?;
-    let response = admin.http().send_to(address, &HttpRequest::get("/readyz")).await;
-    response.ok()?.json().ok()
-}
-
-/// Returns the metrics page of the node at `address`, or `None` if it does not respond.
-pub async fn metrics_of(address: &str, environment: &Environment) -> Option<String> {
-    let admin = status_client(address, environment).ok()?;
-    admin.metrics().await.ok()
-}
-
-/// Applies [`explain`] if `error` is a client error, and returns any other error unchanged.
-///
-/// This is done to the final error of every command, so a command can pass client errors on with `?`. Code that
-/// displays or inspects an error before the command ends must explain it first.
-#[must_use]
-pub fn explained(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast::<client::Error>() {
-        Ok(error) => explain(error).into(),
-        Err(other) => other,
-    }
-}
-
-/// Converts a client error into a message, a remedy and an exit code.
-#[must_use]
-pub fn explain(error: client::Error) -> CliError {
-    let code = error.code();
-    let exit = match &error {
-        client::Error::Unavailable(_) => Exit::Unreachable,
-        client::Error::Problem(_) if matches!(code, Code::NoLeader | Code::ReadUnconfirmed | Code::Unavailable) => {
-            Exit::Unreachable
-        }
-        _ if error.is_outcome_unknown() => Exit::OutcomeUnknown,
-        client::Error::OutcomeUnknown(_) => Exit::OutcomeUnknown,
-        client::Error::Problem(_) | client::Error::Unreadable { .. } => Exit::Failed,
-        client::Error::Invalid(_) => Exit::Usage,
-    };
-    let remedy = match (exit, code) {
-        (Exit::Unreachable, _) if lacks_leader(&error) => {
-            "A majority of the voters must be running. `seachange status` shows which are."
-        }
-        (Exit::Unreachable, _) if error.response_code().is_some() => {
-            "A node responded, but cannot serve the request now. Check the cluster with `seachange status`."
-        }
-        // No node responded, so this is the local TLS library's description of the handshake.
-        (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
-            "Check --ca and --certificate. `seachange cert show FILE` shows the contents of a certificate file."
-        }
-        (Exit::Unreachable, _) => "Start a node (seachange serve), or specify the address of a running node with --at.",
-        (Exit::OutcomeUnknown, _) => "Check whether the request took effect before you send it again.",
-        (_, Code::UnknownApplication) => "`seachange app list` shows the installed and removed applications.",
-        (_, Code::UnknownCommand | Code::UnknownTable | Code::UnknownQuery | Code::UnknownStream) => {
-            "`seachange app show APP` lists the commands, queries, tables and streams."
-        }
-        (_, Code::EventsTrimmed) if error.is_events_lost() => "Use --from, or `seachange consumer reset`.",
-        (_, Code::EventsTrimmed) => {
-            "`seachange stream list` shows the first offset of each stream, and tail starts there if you omit \
-                 --from. To resume a consumer, run: seachange consumer reset STREAM NAME --to start"
-        }
-        (_, Code::UnknownConsumer) => {
-            "`seachange consumer list` shows the existing consumers, and `group list` the Kafka groups."
-        }
-        (_, Code::UnknownChange) => "`seachange change list` shows the existing changes.",
-        (_, Code::NotFound) => {
-            "Nodes of an earlier release do not support all commands. Specify a newer node with --at, and \
-                 upgrade the leader first."
-        }
-        _ => "",
-    };
-    let message = match &error {
-        client::Error::Problem(problem) => describe(problem),
-        client::Error::Unavailable(_) => client::Error::Unavailable(reason(&error)).to_string(),
-        other => other.to_string(),
-    };
-    CliError::new(exit, message, remedy).with_code(code.name())
-}
-
-/// Returns whether a node responded, but no leader with a quorum served the request.
-fn lacks_leader(error: &client::Error) -> bool {
-    matches!(
-        error.response_code(),
-        Some(Code::NotLeader | Code::NoLeader | Code::ReadUnconfirmed)
-    )
-}
-
-/// Formats a problem with exactly one error code.
-///
-/// If the state machine rejects a request with a code that the API does not define, the node responds with a general
-/// code and appends the specific one to the detail. The specific code is the more useful one to show.
-fn describe(problem: &Problem) -> String {
-    let is_general = matches!(
-        problem.code,
-        Code::ChangeRefused | Code::TooLarge | Code::ModuleIncomplete | Code::Unavailable
-    );
-    if is_general && super::compat::ends_with_reason(&problem.detail) {
-        problem.detail.clone()
-    } else {
-        problem.to_string()
-    }
-}
-
-/// Returns the cause of an error, without the client's statement of whether the request took effect. It is for callers
-/// that report that outcome themselves.
-#[must_use]
-pub fn reason(error: &client::Error) -> String {
-    match error {
-        // The node's advice to send the request to the leader does not apply: the client has already tried that.
-        client::Error::Unavailable(_) if error.response_code() == Some(Code::NotLeader) => {
-            "a node responded, but no leader accepted the request in time".to_owned()
-        }
-        client::Error::Unavailable(cause) | client::Error::OutcomeUnknown(cause) => cause.clone(),
-        client::Error::Problem(problem) => describe(problem),
-        client::Error::Unreadable { .. } | client::Error::Invalid(_) => error.to_string(),
-    }
-}
-
-/// Like [`explain`], for planning a change and the uploads that precede it. Uses a separate exit code if the cluster
-/// rejects the plan's content.
-#[must_use]
-pub fn explain_plan(error: client::Error) -> CliError {
-    let refused = matches!(
-        error.code(),
-        Code::Malformed
-            | Code::TooLarge
-            | Code::ManifestInvalid
-            | Code::ModuleInvalid
-            | Code::ModuleDigestMismatch
-            | Code::ModuleIncomplete
-            | Code::ChangeRefused
-    );
-    let mut cli_error = explain(error);
-    if refused && cli_error.exit == Exit::Failed {
-        cli_error.exit = Exit::Blocked;
-    }
-    cli_error
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -407,60 +220,6 @@ mod tests {
             "https://127.0.0.1:7070/",
         ] {
             assert_eq!(address(text).as_deref(), Ok("127.0.0.1:7070"), "{text}");
-        }
-    }
-
-    #[test]
-    fn message_shows_one_error_code() {
-        for (code, detail, expected) in [
-            (Code::ChangeRefused, "no (members_degrade)", "no (members_degrade)"),
-            (Code::ChangeRefused, "no (--force)", "no (--force) (change_refused)"),
-            (
-                Code::UnknownApplication,
-                "removed (not_needed)",
-                "removed (not_needed) (unknown_application)",
-            ),
-        ] {
-            let error = explain(client::Error::Problem(Box::new(Problem::new(code, detail))));
-            assert_eq!((error.code, error.what.as_str()), (code.name(), expected));
-        }
-    }
-
-    #[test]
-    fn remedy_depends_on_whether_a_node_responded() {
-        for (last, remedy) in [
-            ("send it to the leader (not_leader)", "A majority"),
-            ("no leader is known (no_leader)", "A majority"),
-            ("the node is shutting down (unavailable)", "A node responded"),
-            ("Connection refused (os error 111)", "Start a node"),
-        ] {
-            let error = explain(client::Error::Unavailable(format!("the last error was: {last}")));
-            assert_eq!((error.exit, error.code), (Exit::Unreachable, "unavailable"));
-            assert!(error.remedy.starts_with(remedy), "{error}");
-            assert!(!error.what.contains("send it to the leader"), "{error}");
-        }
-    }
-
-    #[test]
-    fn errors_map_to_exit_codes() {
-        let problem = |code| client::Error::Problem(Box::new(Problem::new(code, "because")));
-        for (error, exit) in [
-            (client::Error::Unavailable("refused".into()), Exit::Unreachable),
-            (problem(Code::NoLeader), Exit::Unreachable),
-            (problem(Code::ReadUnconfirmed), Exit::Unreachable),
-            (client::Error::OutcomeUnknown("lost".into()), Exit::OutcomeUnknown),
-            (problem(Code::SessionExpired), Exit::OutcomeUnknown),
-            (problem(Code::UnknownApplication), Exit::Failed),
-            (client::Error::Invalid("x".into()), Exit::Usage),
-        ] {
-            assert_eq!(explain(error.clone()).exit, exit, "{error}");
-            assert_eq!(explain_plan(error.clone()).exit, exit, "{error}");
-            let passed_on = explained(error.clone().into());
-            assert_eq!(passed_on.downcast_ref(), Some(&explain(error)));
-        }
-        for code in [Code::ChangeRefused, Code::ManifestInvalid, Code::Malformed] {
-            assert_eq!(explain(problem(code)).exit, Exit::Failed, "{code}");
-            assert_eq!(explain_plan(problem(code)).exit, Exit::Blocked, "{code}");
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use credentials::{Files, Plaintext, SecureNetwork, TlsReloader, TokenFile};
 use environment::Environment;
+use server::config::tls_files;
 
 use super::exit::CliError;
 use crate::cli::home;
@@ -69,7 +70,7 @@ impl Credentials {
     /// # Errors
     /// A file is unreadable or invalid.
     pub fn load_tls(&self, environment: &Environment) -> Result<Option<Arc<TlsReloader>>, CliError> {
-        let files = files(&self.authorities, &self.certificate, &self.private_key);
+        let files = tls_files(&self.authorities, &self.certificate, &self.private_key);
         files.are_named().then(|| open(environment, files)).transpose()
     }
 
@@ -93,17 +94,6 @@ impl Credentials {
                 "Set SEACHANGE_TOKEN to the token alone.",
             )),
         }
-    }
-}
-
-/// Returns the TLS file paths. The key defaults to the certificate's path with the extension `.key`.
-#[must_use]
-pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Files {
-    let beside = || Some(certificate.as_ref()?.with_extension("key"));
-    Files {
-        authorities: authorities.clone(),
-        certificate: certificate.clone(),
-        key: key.clone().or_else(beside),
     }
 }
 

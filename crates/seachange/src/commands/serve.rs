@@ -7,7 +7,7 @@ use anyhow::Context;
 use environment::Environment;
 use environment::channel::Notify;
 use futures::{FutureExt, select_biased};
-use serde::{Deserialize, Serialize};
+pub use server::operator::serve_command::Ready;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -34,22 +34,6 @@ pub struct Arguments {
     /// Stop when standard input is closed, so that the node exits with its parent process
     #[arg(long, hide = true)]
     pub until_stdin_ends: bool,
-}
-
-/// The line that `serve --json` prints once the node is serving.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ready {
-    /// The node's name.
-    pub name: String,
-    /// Listening address for HTTP and the client protocol.
-    pub http: String,
-    /// Listening address for the peer protocol.
-    pub peer: String,
-    /// Listening address for the Kafka protocol, if enabled.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kafka: Option<String>,
-    /// The process id.
-    pub pid: u32,
 }
 
 impl Arguments {

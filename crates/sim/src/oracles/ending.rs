@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use client::wire::{ChangeRecord, Stage};
 use machine::{Event, Offset};
-use seachange::demo::ledger::Transferred;
+use server::samples::ledger::Transferred;
 
 use super::linearizable;
 use super::watch::Finding;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::wire::RaiseRequest;
 use machine::{Cluster, Level};
 use node::request_rebuild;
-use seachange::commands::apps::package::PlanOptions;
+use server::operator::package::PlanOptions;
 
 use super::Run;
 use crate::burst::BurstClient;

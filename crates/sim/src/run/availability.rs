@@ -11,7 +11,7 @@ use client::{Admin, Error, HttpRequest, Options};
 use environment::Environment;
 use machine::{Feature, NotReady, Status};
 use parking_lot::Mutex;
-use seachange::commands::cluster::status;
+use server::operator::health;
 
 use super::Run;
 use crate::fleet::{FIRST, HTTP_PORT, Machine, Number};
@@ -144,7 +144,7 @@ impl Run {
         let (admin, environment) = (self.operator.admin().clone(), self.operator_process.environment.clone());
         let (results, world) = (self.availability.results.clone(), self.world.clone());
         self.operator_process.environment.spawn("probe", async move {
-            let is_healthy = status::problems(&admin, &environment)
+            let is_healthy = health::problems(&admin, &environment)
                 .await
                 .is_ok_and(|problems| problems.is_empty());
             let (healthy, now) = (&mut results.lock().healthy, world.now());

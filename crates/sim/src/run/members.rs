@@ -7,7 +7,7 @@ use std::sync::Arc;
 use client::wire::{MemberRequest, MembersRequest};
 use environment::Environment;
 use machine::NodeId;
-use seachange::commands::members::recover::{Plan, Survivor};
+use server::operator::recovery::{Plan, Survivor};
 use store::format::identity;
 use store::state::{Backend, Error as BackendError};
 

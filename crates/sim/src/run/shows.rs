@@ -2,7 +2,7 @@
 //! recordings stay stable.
 
 use machine::{Catalog, TimeMs};
-use seachange::commands::cluster::status;
+use server::operator::health;
 
 use super::Run;
 use crate::fleet::{FIRST, Machine};
@@ -85,7 +85,7 @@ impl Run {
             Topic::Errors => self.shared.history.lock().errors.keys().cloned().collect(),
             Topic::Status => {
                 let (admin, environment) = (self.operator.admin().clone(), self.operator_process.environment.clone());
-                let request = async move { status::problems(&admin, &environment).await };
+                let request = async move { health::problems(&admin, &environment).await };
                 match self.run_as_operator(STATUS_MAX, request)? {
                     Some(Ok(problems)) if problems.is_empty() => vec!["no problems".to_owned()],
                     Some(Ok(problems)) => problems.iter().map(|problem| without_numbers(problem)).collect(),

@@ -91,7 +91,7 @@ impl Run {
 
 /// Returns a node's HTTP address and the secret of its data directory.
 fn owner(machine: &Machine) -> Option<(String, String)> {
-    let path = seachange::server::owner::path(&data());
+    let path = server::owner::path(&data());
     let secret = machine.offline_disk().read_whole(&path, OWNER_SECRET_BYTES_MAX).ok()?;
     let address = Host(machine.number).address(HTTP_PORT).to_string();
     Some((address, String::from_utf8(secret).ok()?))

@@ -15,9 +15,9 @@ use host::NativeApplication;
 use machine::Version;
 use parking_lot::Mutex;
 use sdk::{Call, CallOutcome, CallResult, Command, GaveUp, Query, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
-use seachange::commands::demo::receiver::{self, Request};
 use serde::{Deserialize, Serialize};
+use server::operator::package::{Package, PackagedCode, PlanOptions};
+use server::samples::receiver::{self, Request};
 
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;
@@ -58,7 +58,7 @@ pub fn endpoints(environment: &Environment) -> node::calls::Endpoints {
     let file = format!(
         "[bank]\nurl = 'http://{address}'\napplications = ['{APPLICATION}']\ntimeout_ms = 2000\nconcurrency = 4"
     );
-    seachange::server::calls::parse(&file, Path::new("/"), environment).expect("the endpoints are valid")
+    server::calls::parse(&file, Path::new("/"), environment).expect("the endpoints are valid")
 }
 
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {

@@ -6,8 +6,8 @@ use host::NativeApplication;
 use machine::Version;
 use machine::limits::TIMERS_OF_ENTRY_MAX;
 use sdk::{Command, Query, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use serde::{Deserialize, Serialize};
+use server::operator::package::{Package, PackagedCode, PlanOptions};
 
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use client::wire::{ChangeRecord, Stage};
 use client::{Admin, Error, Options};
 use environment::Environment;
-use seachange::commands::apps::package::{Package, PlanOptions};
+use server::operator::package::{Package, PlanOptions};
 
 use crate::nodes::application;
 

@@ -11,12 +11,12 @@ use environment::Environment;
 use machine::Digest;
 
 use super::change_progress::Watch;
-use super::manifest_file::ManifestFile;
 use super::package::{Package, PlanOptions};
 use super::project::{self, Language};
 use crate::cli::connection::{ClusterFlags, explained};
 use crate::cli::exit::{CliError, Exit, exit_of};
 use crate::cli::output;
+use crate::server::operator::manifest_file::ManifestFile;
 
 /// Flags of `app dev`.
 #[derive(Debug, clap::Args)]

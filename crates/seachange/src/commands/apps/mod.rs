@@ -9,9 +9,7 @@ mod convert;
 mod dev;
 pub(super) mod dry_run;
 mod install;
-mod manifest_file;
 mod new;
-pub mod package;
 mod project;
 pub(super) mod rehearsal;
 mod remainders;
@@ -28,6 +26,7 @@ pub(super) mod warnings;
 
 use client::wire::{ApplicationInfo, VersionInfo};
 use environment::Environment;
+pub use server::operator::package;
 
 use crate::cli::connection::ClusterFlags;
 

@@ -1,12 +1,12 @@
 //! Obtains the health report that `status`, `doctor` and `roll` use, from a node or by querying the members directly.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use client::Admin;
-use client::health::{self, Observations, Prober, SAMPLE_SECONDS_MAX};
-use client::wire::{Health, HealthCode, HealthFinding, HealthReport, NodeStatus, Readiness};
+use client::health::{self, Prober, SAMPLE_SECONDS_MAX};
+use client::wire::{HealthCode, HealthFinding, HealthReport, NodeStatus};
 use environment::Environment;
+pub(super) use server::operator::health::{observe, summary};
 
 /// Requests the report from `GET /v1/health`. Returns `None` if no node provides it.
 pub(super) async fn from_node(admin: &Admin, first: &NodeStatus, sample_seconds: Option<u64>) -> Option<HealthReport> {
@@ -62,44 +62,6 @@ pub(super) fn more_complete(from_node: Option<HealthReport>, direct: HealthRepor
     better.unwrap_or(direct)
 }
 
-/// Queries each member in the member list of `first`, directly from this machine.
-pub(super) async fn observe(
-    admin: &Admin,
-    environment: &Environment,
-    first: &NodeStatus,
-    sample_interval: Option<Duration>,
-) -> Observations {
-    let prober = Prober {
-        environment,
-        headers: Vec::new(),
-        retries: true,
-        with_metrics: sample_interval.is_some(),
-    };
-    let observe = |member| prober.observe(member, first);
-    let mut observations = health::observe_members(environment, first, sample_interval, observe).await;
-    let own = first.members.iter().position(|member| member.node == first.node);
-    if let Some(own) = own.filter(|_| observations.members.iter().all(|member| member.readiness.is_none())) {
-        // No member responds at its advertised address, but this node was reached at the address that the user gave.
-        let health = Health {
-            ok: admin.ready().await.is_ok(),
-            reason: None,
-            leader: None,
-        };
-        observations.members[own].readiness = Some(Readiness::new(health, None));
-    }
-    observations
-}
-
-/// Formats a finding as one clause. The remedy is omitted if the cause quotes an error message that already includes a
-/// remedy.
-pub(super) fn summary(finding: &HealthFinding) -> String {
-    if health::cause_includes_remedy(finding.code) {
-        finding.cause.clone()
-    } else {
-        format!("{}: {}", finding.cause, finding.remedy)
-    }
-}
-
 /// Returns the notices about log time and about waits, one sentence each.
 pub(super) fn notes(findings: &[HealthFinding]) -> impl Iterator<Item = String> {
     use HealthCode as C;
@@ -129,7 +91,7 @@ pub(crate) async fn countdowns(admin: &Admin, code: HealthCode) -> Vec<String> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use client::health::{MemberObservation, Unreachable};
+    use client::health::{MemberObservation, Observations, Unreachable};
     use serde_json::json;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -1,7 +1,8 @@
 //! The example application `ledger` as used by the demo: its modules, and the JSON types of its commands, events and
 //! accounts.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+pub use server::samples::ledger::{Open, TransferCommand, Transferred};
 
 use super::load::Random;
 use crate::commands::apps::package::Package;
@@ -61,51 +62,11 @@ pub fn ledger_typescript() -> anyhow::Result<Package> {
     )
 }
 
-/// Payload of `open`.
-#[derive(Debug, Serialize)]
-pub struct Open {
-    /// The account's id.
-    pub id: String,
-    /// The account's owner.
-    pub owner: String,
-    /// Opening balance, in cents.
-    pub balance: i64,
-}
-
-/// Payload of `transfer`.
-#[derive(Debug, Serialize)]
-pub struct TransferCommand {
-    /// The transfer's id, which is copied into its event.
-    pub id: String,
-    /// The account to debit.
-    pub from: String,
-    /// The account to credit.
-    pub to: String,
-    /// Amount, in cents.
-    pub amount: u32,
-}
-
 /// Returns the numbers of two distinct random accounts, and a random amount in cents.
 pub(super) fn random_transfer(accounts: u32, random: &mut Random) -> (u32, u32, u32) {
     let from = random.below(accounts);
     let to = (from + 1 + random.below(accounts - 1)) % accounts;
     (from, to, 1 + random.below(AMOUNT_MAX))
-}
-
-/// An event of `ledger.transfers`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Transferred {
-    /// The transfer's id.
-    pub id: String,
-    /// The debited account.
-    pub from: String,
-    /// The credited account.
-    pub to: String,
-    /// Amount, in cents.
-    pub amount: i64,
-    /// Fee, in cents. Version 1 has no fees.
-    #[serde(default)]
-    pub fee: i64,
 }
 
 /// The part of an account document that the demo uses. It can be read from either version's shape.

@@ -9,7 +9,6 @@ mod console;
 pub mod ledger;
 mod load;
 pub mod local_cluster;
-pub mod receiver;
 pub mod resources;
 pub mod side_by_side;
 pub mod tables;
@@ -21,6 +20,7 @@ use anyhow::Context;
 use client::Admin;
 use client::wire::{ChangeRecord, Consistency, Row, RowsParameters};
 use environment::Environment;
+pub use server::samples::receiver;
 
 use crate::cli::connection::admin_at;
 use crate::cli::output;

@@ -13,9 +13,9 @@ use client::wire::{Code, DocumentWritten};
 use client::{HttpRequest, HttpResponse};
 use futures::future::{try_join_all, try_join3};
 use parking_lot::Mutex;
-use seachange::commands::apps::package::{Package, PackagedCode};
 use serde::Deserialize;
 use serde_json::json;
+use server::operator::package::{Package, PackagedCode};
 
 use super::context::{Context, ensure, put_json};
 use crate::operator::keep_compiled;
@@ -50,7 +50,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 
 /// Lets all seeds share one compilation of the built-in documents application.
 pub(super) fn keep_module_compiled() -> anyhow::Result<()> {
-    for (manifest, module) in seachange::commands::apps::package::documents()? {
+    for (manifest, module) in server::operator::package::documents()? {
         let code = PackagedCode::Module(module.into());
         keep_compiled(&Package::new(manifest, code))?;
     }

@@ -8,9 +8,9 @@ use client::wire::Manifest;
 use host::NativeApplication;
 use machine::{TIMERS, Version};
 use sdk::{Blob, Command, Context, Migration, Query, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use server::operator::package::{Package, PackagedCode};
 
 pub(super) const APPLICATION: &str = "records";
 /// The stream that has one event for each operation.

@@ -11,7 +11,7 @@ use client::wire::{
 use client::{Admin, Error, HttpRequest};
 use machine::TRANSFORM;
 use machine::migration::model::journal::journal_of;
-use seachange::commands::apps::package::{Package, PlanOptions};
+use server::operator::package::{Package, PlanOptions};
 
 use super::application::{self, APPLICATION};
 use super::clusters::Clusters;

@@ -13,7 +13,7 @@ use environment::Environment;
 use host::NativeApplication;
 use machine::Version;
 use sdk::{Call, Command, Query, Refusal, Reply};
-use seachange::commands::demo::receiver::{self, Request};
+use server::samples::receiver::{self, Request};
 
 use super::{Deployer, HOST};
 use crate::oracles::watch::Finding;
@@ -74,7 +74,7 @@ async fn require_result(context: &Context) -> anyhow::Result<()> {
 pub fn endpoints(environment: &Environment) -> node::calls::Endpoints {
     let address = HOST.address(PORT);
     let file = format!("[mail]\nurl = 'http://{address}'\napplications = ['{APPLICATION}']\ntimeout_ms = 2000");
-    seachange::server::calls::parse(&file, Path::new("/"), environment).expect("the endpoints are valid")
+    server::calls::parse(&file, Path::new("/"), environment).expect("the endpoints are valid")
 }
 
 /// Starts the receiver, and returns a flag that its first request sets.

@@ -14,7 +14,7 @@ mod unconverted;
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, Code, CommandOutcome, Stage};
 use host::NativeApplication;
-use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
+use server::operator::package::{Package, PackagedCode, PlanOptions};
 
 pub use self::held::endpoints;
 use super::context::{Context, ensure};

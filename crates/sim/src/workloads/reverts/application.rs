@@ -8,9 +8,9 @@ use client::wire::Manifest;
 use host::NativeApplication;
 use machine::Version;
 use sdk::{Command, Context, Migration, Query, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use server::operator::package::{Package, PackagedCode};
 
 use super::model::{Model, Operation, detail_field};
 

@@ -9,8 +9,8 @@ pub(super) mod model;
 use anyhow::Context as _;
 use client::wire::{CommandOutcome, Stage};
 use client::{Admin, Client};
-use seachange::commands::apps::package::PlanOptions;
 use serde_json::json;
+use server::operator::package::PlanOptions;
 
 pub(super) use self::application::versions;
 use self::application::{APPLICATION, Batch, VERSION_MAX, number, package};

@@ -13,9 +13,9 @@ use futures::future::try_join;
 use host::NativeApplication;
 use machine::{Feature, TIMERS, Version};
 use sdk::{Command, Query, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use server::operator::package::{Package, PackagedCode, PlanOptions};
 
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;

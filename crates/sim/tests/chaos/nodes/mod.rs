@@ -12,7 +12,7 @@ use anyhow::bail;
 use client::Admin;
 use client::wire::Status;
 use environment::Environment;
-use seachange::cli::connection::{admin_at, status_of};
+use server::operator::connection::{admin_at, status_of};
 
 use crate::links::Links;
 use crate::plan::NODES;

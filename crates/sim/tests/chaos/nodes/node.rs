@@ -9,8 +9,7 @@ use anyhow::{Context, bail, ensure};
 use environment::Environment;
 use environment::channel::oneshot;
 use rustix::process::Signal;
-use seachange::commands::serve::Ready;
-use seachange::demo::local_cluster::serve_command;
+use server::operator::serve_command::{Ready, serve_command};
 
 use super::paused::{Paused, signal};
 use crate::proxy::Proxy;

@@ -8,9 +8,10 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::{ChangeRecord, HealthCode, RehearsalRecord, Stage, VerifiedRecord};
 use environment::{Environment, Instant, TimedOut, timeout};
+pub use server::operator::explanation::contact_lost;
 
-use crate::cli::connection::{explain, reason};
-use crate::cli::exit::{CliError, Exit};
+use crate::cli::connection::explain;
+use crate::cli::exit::CliError;
 use crate::cli::output::{self, Panel};
 use crate::cli::style::paint_error;
 use crate::commands::cluster::health;
@@ -226,25 +227,6 @@ impl Watch {
             }
         }
         Ok(())
-    }
-}
-
-/// Returns the error to report if the connection to the cluster is lost while following a change. The change is already
-/// in the log, so it continues without this client.
-#[must_use]
-pub fn contact_lost(change: u64, error: client::Error) -> CliError {
-    let cause = reason(&error);
-    let stopped = explain(error);
-    match stopped.exit {
-        Exit::Unreachable | Exit::OutcomeUnknown => {
-            let what = format!(
-                "change {change} is planned, and continues as long as a majority of the voters is running, but \
-                     its progress is currently unknown: {cause}"
-            );
-            let remedy = format!("To check it, run: seachange change watch {change}");
-            CliError::new(Exit::OutcomeUnknown, what, remedy)
-        }
-        Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => stopped,
     }
 }
 

@@ -238,8 +238,8 @@ mod tests {
     use client::health::Observations;
     use client::wire::{FailedTimers, TimerBacklog};
     use expect_test::expect;
+    use server::operator::health::Listings;
 
-    use super::super::view::Listings;
     use super::*;
     use crate::commands::cluster::health::tests::{report, stop};
 

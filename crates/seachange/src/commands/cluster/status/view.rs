@@ -1,23 +1,14 @@
 //! The output of `seachange status`: a health report, and the applications and changes.
 
-use std::time::Duration;
-
 use client::Admin;
-use client::wire::{
-    ApplicationInfo, ChangeRecord, ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity,
-    MemberHealth, NodeStatus,
-};
+use client::wire::{ChangeRecord, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth};
 use environment::Environment;
 use serde::Serialize;
+use server::operator::health::{Listings, check_directly, has_stall};
 
 use crate::cli::connection::explain;
 use crate::commands::apps::warnings;
 use crate::commands::cluster::health;
-
-/// Timeout for requests that the cluster forwards to its successor.
-const FORWARDED_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the listings while a member is stalled. The findings are then shown without them.
-const STALLED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of a cluster. Its JSON form is the output of `status --json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -78,22 +69,6 @@ pub(super) struct ApplicationView {
     pub warnings: Vec<String>,
 }
 
-/// The responses to `GET /v1/apps` and `GET /v1/changes`.
-#[derive(Default)]
-pub(super) struct Listings {
-    apps: Vec<ApplicationInfo>,
-    changes: Vec<ChangeRecord>,
-}
-
-impl Listings {
-    async fn fetch(admin: &Admin) -> Result<Listings, client::Error> {
-        Ok(Listings {
-            apps: admin.apps().await?.apps,
-            changes: admin.changes().await?.changes,
-        })
-    }
-}
-
 impl View {
     /// Builds the view from a node's health report. If no node provides a conclusive report, applies the same health
     /// rules on this machine.
@@ -138,51 +113,6 @@ impl View {
             findings: report.findings,
         }
     }
-}
-
-fn has_stall(report: &HealthReport) -> bool {
-    report
-        .findings
-        .iter()
-        .any(|finding| finding.code == HealthCode::MemberStalled)
-}
-
-/// Queries the members from this machine, starting with those that `first` lists, and applies the health rules.
-///
-/// # Errors
-/// No node responded.
-pub(super) async fn check_directly(
-    admin: &Admin,
-    environment: &Environment,
-    first: NodeStatus,
-) -> anyhow::Result<(HealthReport, Listings)> {
-    let mut observations = health::observe(admin, environment, &first, None).await;
-    // The first node may have been offline, so its member list may be out of date.
-    let ids = |status: &NodeStatus| status.members.iter().map(|member| member.node).collect::<Vec<_>>();
-    if ids(observations.newest()) != ids(&first) {
-        let newest = observations.newest().clone();
-        observations = health::observe(admin, environment, &newest, None).await;
-    }
-    let leader = observations.responding_leader();
-    let leader = leader.and_then(|leader| admin.at(&leader.http_address).ok());
-    let source = leader.as_ref().unwrap_or(admin);
-    let mut forwarded = None;
-    if observations.statuses().any(|status| !status.served_at.is_empty()) {
-        let listed = environment::timeout(environment, FORWARDED_TIMEOUT, Listings::fetch(source)).await;
-        forwarded = listed.ok().and_then(Result::ok);
-        observations.forwarding_fails = forwarded.is_none();
-    }
-    let listings = match forwarded {
-        Some(listings) => listings,
-        None if has_stall(&client::health::evaluate(&observations)) => {
-            let listed = environment::timeout(environment, STALLED_TIMEOUT, Listings::fetch(&source.here())).await;
-            listed.ok().and_then(Result::ok).unwrap_or_default()
-        }
-        None => Listings::fetch(&source.here()).await.map_err(explain)?,
-    };
-    observations.changes.clone_from(&listings.changes);
-    observations.set_timers(source.http().get_json("/v1/status?failed_timers=true").await.ok());
-    Ok((client::health::evaluate(&observations), listings))
 }
 
 #[cfg(test)]

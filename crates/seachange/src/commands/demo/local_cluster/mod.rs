@@ -2,7 +2,6 @@
 
 mod node;
 mod secured;
-mod serve_command;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -17,7 +16,7 @@ use crate::cli::connection;
 pub use node::LocalNode;
 pub use secured::certify;
 #[doc(hidden)]
-pub use serve_command::serve_command;
+pub use server::operator::serve_command::serve_command;
 
 /// Time limit for a node to become ready, and for all nodes to become voters.
 const START_MAX: Duration = Duration::from_secs(30);

@@ -10,8 +10,7 @@ use environment::Environment;
 use environment::channel::oneshot;
 use environment::real::ReservedPort;
 
-use super::serve_command::{ANY_PORT, serve_command};
-use crate::commands::serve::Ready;
+use crate::server::operator::serve_command::{ANY_PORT, Ready, serve_command};
 
 /// Time limit for a node to drain and exit after it is asked to stop.
 const STOP_MAX: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use environment::Environment;
 use node::backup::Bucket;
 use node::backup::catch_up::{CaughtUp, catch_up, ends};
-use serde::{Deserialize, Serialize};
+use server::operator::recovery::PlannedBackup;
 
 use super::{Plan, Survivor, backend};
 use crate::cli::exit::CliError;
@@ -26,15 +26,6 @@ pub struct BackupFlags {
     pub backup_url: Option<String>,
     #[command(flatten)]
     pub access: AccessFlags,
-}
-
-/// The backup that a plan uses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PlannedBackup {
-    pub url: String,
-    /// The backup's last entry, unless it could not be listed.
-    pub last: Option<u64>,
 }
 
 fn warn_unchecked(reason: impl std::fmt::Display) {

@@ -2,22 +2,19 @@
 //! voters.
 
 mod backup;
-mod plan;
-mod survivor;
-pub(crate) mod warnings;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
 use environment::Environment;
+pub(crate) use server::operator::recovery::warnings;
+pub use server::operator::recovery::{Plan, Survivor};
 use store::state::{Backend, DiskBackend, DiskOptions, Error as BackendError};
 
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use backup::BackupFlags;
-pub use plan::Plan;
-pub use survivor::Survivor;
 
 /// The subcommands of `recover`.
 #[derive(Debug, clap::Subcommand)]

@@ -8,9 +8,9 @@ use client::wire::Manifest;
 use host::NativeApplication;
 use machine::Version;
 use sdk::{Command, Context, Refusal, Reply};
-use seachange::commands::apps::package::{Package, PackagedCode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use server::operator::package::{Package, PackagedCode};
 
 pub(in crate::workloads::migration) const APPLICATION: &str = "shop";
 

@@ -1,14 +1,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::health::format::grouped;
 use machine::{ClusterId, Index, NodeId, Recover, Term};
 use node::PlannedLog;
 use serde::{Deserialize, Serialize};
 
-use super::backup::PlannedBackup;
 use super::survivor::Survivor;
 use super::warnings;
-use crate::cli::exit::CliError;
-use crate::cli::output;
+use crate::operator::exit::CliError;
 
 /// A recovery plan, as `recover plan` writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +26,15 @@ pub struct Plan {
     /// The continuous backup, if it has entries that the survivor may lack or could not be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<PlannedBackup>,
+}
+
+/// The backup that a plan uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedBackup {
+    pub url: String,
+    /// The backup's last entry, unless it could not be listed.
+    pub last: Option<u64>,
 }
 
 impl Plan {
@@ -97,13 +105,13 @@ impl Plan {
         let added = self.backup.as_ref().and_then(|backup| backup.last);
         let (last, committed) = (&added.unwrap_or(*last), added.unwrap_or(self.committed));
         let name = added.map_or(name.clone(), |last| {
-            format!("{name} and the backup's entries up to {}", output::grouped(last))
+            format!("{name} and the backup's entries up to {}", grouped(last))
         });
         let destroyed: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
         let lost = if self.may_lose {
             format!(
                 "commands acknowledged after entry {} may be lost\n{}",
-                output::grouped(*last),
+                grouped(*last),
                 warnings::lost_entries(*last)
             )
         } else {
@@ -113,9 +121,9 @@ impl Plan {
             0 => String::new(),
             retained => format!(
                 "\nthe plan keeps {} entries that may never have been acknowledged: {} to {}",
-                output::grouped(retained),
-                output::grouped(committed + 1),
-                output::grouped(*last)
+                grouped(retained),
+                grouped(committed + 1),
+                grouped(*last)
             ),
         };
         if destroyed.is_empty() {

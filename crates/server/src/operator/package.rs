@@ -10,11 +10,10 @@ use host::Registry;
 use machine::{Code, Contract, Digest, TRANSFORM};
 use node::replay::Candidate;
 
-use super::change_progress::contact_lost;
+use super::exit::CliError;
+use super::explanation::{contact_lost, explain, explain_plan};
 use super::manifest_file::ManifestFile;
-use crate::cli::connection::{explain, explain_plan};
-use crate::cli::exit::CliError;
-pub use crate::server::documents::documents;
+pub use crate::documents::documents;
 
 /// One version of an application, as supplied by its author: a manifest and its code.
 #[derive(Debug, Clone)]
@@ -99,7 +98,7 @@ impl Package {
     }
 
     /// Prefixes a message with the file and line of the declaration at `pointer`, which is relative to the plan.
-    pub(super) fn annotate(&self, pointer: Option<&str>, message: &mut String) {
+    pub fn annotate(&self, pointer: Option<&str>, message: &mut String) {
         let declaration = pointer.and_then(|pointer| pointer.strip_prefix("/manifest"));
         if let Some((file, declaration)) = self.file.as_ref().zip(declaration) {
             *message = file.annotate(declaration, message);
@@ -107,14 +106,14 @@ impl Package {
     }
 
     /// Converts the rejection of this package's plan with `explain`, and adds the line that caused it.
-    pub(super) fn rejection(&self, failed: RequestError, explain: fn(client::Error) -> CliError) -> CliError {
+    pub fn rejection(&self, failed: RequestError, explain: fn(client::Error) -> CliError) -> CliError {
         let mut error = explain(failed.error);
         self.annotate(failed.pointer.as_deref(), &mut error.what);
         error
     }
 
     /// Validates the manifest's names, versions and shapes without a cluster.
-    pub(super) fn check_manifest(&self) -> Result<(), CliError> {
+    pub fn check_manifest(&self) -> Result<(), CliError> {
         let checked = edge::read_manifest(self.manifest.clone()).check();
         checked.map_err(|error| self.invalid(&error))
     }
@@ -221,7 +220,7 @@ impl Package {
     }
 
     /// Uploads the code that this version needs.
-    pub(crate) async fn upload(&self, admin: &Admin) -> anyhow::Result<()> {
+    pub async fn upload(&self, admin: &Admin) -> anyhow::Result<()> {
         if self.contract()?.programs().next().is_some() {
             install_transform(admin).await?;
         }
@@ -231,7 +230,7 @@ impl Package {
         Ok(())
     }
 
-    pub(crate) async fn plan_uploaded(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
+    pub async fn plan_uploaded(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
         let planned = admin.plan(&self.request(options)).await;
         Ok(planned.map_err(|failed| self.rejection(failed, explain_plan))?.change)
     }
@@ -260,7 +259,7 @@ impl Package {
 
 /// Installs or upgrades the built-in application that runs the transform programs of manifests, unless it is up to
 /// date. The programs of versions that are already active keep using the version that they were planned with.
-pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
+pub async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     let known = match admin.app(TRANSFORM).await {
         Ok(app) => app.in_force >= Some(host::transform::VERSION.0),
         Err(error) if error.code() == ErrorCode::UnknownApplication => false,
@@ -270,7 +269,7 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
         return Ok(());
     }
     let transform = Package::embedded(
-        include_str!("../../../bundled/transform/manifest.toml"),
+        include_str!("../../bundled/transform/manifest.toml"),
         host::transform::MODULE,
     )?;
     // The future is boxed because `plan` and this function are mutually recursive.

@@ -57,15 +57,20 @@ impl PollingLocator {
             let next = match find(&self.environment, addresses).await {
                 Ok(next) => {
                     if last.is_responding && !next.is_responding {
-                        warn!(cluster = %next.cluster.name(), "the cluster has no leader with a quorum");
+                        warn!(target: log_target!(), cluster = %next.cluster.name(), "the cluster has no leader with a quorum");
                     } else if next.is_responding && (!last.is_responding || next.cluster != last.cluster) {
-                        info!(cluster = %next.cluster.name(), addresses = ?next.addresses, "forwarding to the serving cluster");
+                        info!(
+                            target: log_target!(),
+                            cluster = %next.cluster.name(),
+                            addresses = ?next.addresses,
+                            "forwarding to the serving cluster"
+                        );
                     }
                     next
                 }
                 Err(error) => {
                     if last.is_responding {
-                        warn!(%error, "no cluster is responding; requests fail after a short wait until one does");
+                        warn!(target: log_target!(), %error, "no cluster is responding; requests fail after a short wait until one does");
                     }
                     ClusterLocation {
                         is_responding: false,

@@ -1,5 +1,6 @@
 //! Warnings about the entries that a recovery or a restore loses.
 
+use client::health::format::grouped;
 use machine::{Feature, Level};
 
 /// Describes the effects of losing the entries after `last`, other than the lost commands themselves.
@@ -8,7 +9,7 @@ pub fn lost_entries(last: u64) -> String {
         "warning: token revocations and role changes after entry {} are undone, so revoked credentials may work again. Check \
          `seachange token list` and `seachange role list`, and repeat those changes.\n\
          warning: later indexes, change ids and stream offsets will be used again. Reset consumers that store their own offsets.",
-        crate::cli::output::grouped(last)
+        grouped(last)
     )
 }
 

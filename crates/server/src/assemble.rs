@@ -382,6 +382,7 @@ fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, O
     }
     if let Some(problem) = tls.stands_against(&Security::default()) {
         tracing::warn!(
+            target: log_target!(),
             problem,
             "members that trust only this node's --ca will reject this node"
         );
@@ -417,7 +418,7 @@ fn auth_options(
 }
 
 const TRANSFORM_PACKAGE: &[(&str, &[u8])] = &[
-    ("manifest.toml", include_bytes!("../../bundled/transform/manifest.toml")),
+    ("manifest.toml", include_bytes!("../bundled/transform/manifest.toml")),
     ("transform.wasm", transform::MODULE),
 ];
 

@@ -13,7 +13,7 @@ use environment::{Environment, Instant};
 use node::{Node, Observed};
 
 use super::config::Config;
-use crate::cli::log;
+use crate::log;
 
 /// The source of the metrics that the `edge` crate does not collect itself.
 struct NodeMetricsSource {

@@ -6,8 +6,7 @@ use clap::Arg;
 use clap::builder::BoolishValueParser;
 use serde::{Deserialize, Deserializer};
 
-use crate::cli::home;
-use crate::cli::quantity;
+use super::{home, quantity};
 
 /// The value type of a setting.
 pub trait Kind {

@@ -1,8 +1,28 @@
+//! Starts `seachange serve` as a child process.
+
 use std::path::Path;
 use std::process::Command;
 
+use serde::{Deserialize, Serialize};
+
 /// The address with which a node chooses a free loopback port.
-pub(super) const ANY_PORT: &str = "127.0.0.1:0";
+pub const ANY_PORT: &str = "127.0.0.1:0";
+
+/// The line that `serve --json` prints once the node is serving.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ready {
+    /// The node's name.
+    pub name: String,
+    /// Listening address for HTTP and the client protocol.
+    pub http: String,
+    /// Listening address for the peer protocol.
+    pub peer: String,
+    /// Listening address for the Kafka protocol, if enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<String>,
+    /// The process id.
+    pub pid: u32,
+}
 
 /// Returns the command that starts a local node. Unless `flags` has its addresses, the node chooses free loopback ports.
 #[must_use]

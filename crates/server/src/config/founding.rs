@@ -28,7 +28,7 @@ impl Founding {
     }
 
     /// Returns a flag that is set although it requires `--join`, which is not.
-    pub(crate) fn flag_without_join(&self, config: &Config) -> Option<&'static str> {
+    pub fn flag_without_join(&self, config: &Config) -> Option<&'static str> {
         let flags = [("--bootstrap", self.bootstrap), ("--reuse-removed", self.reuse_removed)];
         let (flag, _) = flags.into_iter().find(|(_, is_set)| *is_set && config.join.is_none())?;
         Some(flag)

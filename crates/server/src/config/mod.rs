@@ -5,6 +5,7 @@ mod address;
 mod backup;
 mod file;
 mod founding;
+pub mod home;
 mod host_name;
 mod identity;
 mod jwt;
@@ -15,6 +16,7 @@ mod log;
 mod memory;
 mod observe;
 mod options;
+pub mod quantity;
 mod setting;
 mod tiering;
 
@@ -23,7 +25,6 @@ use std::time::Duration;
 
 use credentials::{Files, JwtRules, PeerNames};
 
-pub use crate::cli::home;
 pub use address::{Address, InvalidAddress};
 pub use backup::{Backup, BackupFlags};
 pub use founding::{Founding, FoundingFlags};
@@ -37,8 +38,6 @@ pub use observe::{Observe, ObserveFlags};
 pub use options::{OptionFlags, Options, ServeFlags, Settings};
 use setting::{Resolved, Source as _, settings, value};
 pub use tiering::{Tiering, TieringFlags};
-
-use crate::cli;
 
 settings! {
     /// The node's settings as command-line flags. Each also has an environment variable, which the flag overrides.
@@ -110,7 +109,7 @@ settings! {
         named: bool = name.is_configured;
         /// The TLS files with which the node authenticates itself and verifies others. Without a certificate, TLS is
         /// disabled.
-        tls: Files = cli::credentials::files(&authorities.value, &certificate.value, &private_key.value);
+        tls: Files = tls_files(&authorities.value, &certificate.value, &private_key.value);
         /// Rules for validating JWTs from an identity provider, or `None` if JWTs are not accepted.
         jwt: Option<JwtRules> = jwt.into_rules()?;
         /// Tracing and slow-command logging.
@@ -223,8 +222,8 @@ impl Config {
     }
 
     /// Builds a configuration from the text of a configuration file, without flags.
-    #[cfg(test)]
-    pub(crate) fn of_text(text: &str) -> Result<Config, String> {
+    #[doc(hidden)]
+    pub fn of_text(text: &str) -> Result<Config, String> {
         let file = file::parse(text).map_err(|error| error.to_string())?;
         Config::merge(&Flags::default(), &file).map_err(|error| error.to_string())
     }
@@ -327,8 +326,20 @@ fn hosts(setting: &Resolved<String>) -> Result<Vec<String>, Error> {
     checked.collect()
 }
 
-#[cfg(test)]
-pub(crate) fn declared_settings() -> Vec<setting::Setting> {
+/// Returns the TLS file paths. The key defaults to the certificate's path with the extension `.key`.
+#[must_use]
+pub fn tls_files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Files {
+    let beside = || Some(certificate.as_ref()?.with_extension("key"));
+    Files {
+        authorities: authorities.clone(),
+        certificate: certificate.clone(),
+        key: key.clone().or_else(beside),
+    }
+}
+
+/// Returns the declarations from which the reference page is generated.
+#[doc(hidden)]
+pub fn declared_settings() -> Vec<setting::Setting> {
     ServeFlags::settings()
 }
 

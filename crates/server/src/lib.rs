@@ -1,30 +1,45 @@
-//! The embedding API: a server in your own binary, with native applications linked in.
+//! Assembles a node from the other crates, and provides the embedding API: a server in your own binary, with native
+//! applications linked in.
+//!
+//! It defines no command of the CLI, so the simulator does not depend on the CLI. Applications use this crate through
+//! `seachange`, which re-exports it.
+
+/// Expands to the log target of the current module. Log filters name these modules by their paths in `seachange`.
+macro_rules! log_target {
+    () => {
+        concat!("seachange::", module_path!())
+    };
+}
 
 pub mod assemble;
 pub mod backup;
 pub mod calls;
 pub mod config;
 pub mod departed;
-pub(crate) mod documents;
-pub(crate) mod gateway;
+mod documents;
+pub mod gateway;
 mod identity;
 mod kafka;
 mod launcher;
+pub mod log;
 pub mod metrics;
+pub mod operator;
 pub mod owner;
 mod reuse;
 pub mod running;
+pub mod samples;
 mod startup_probes;
 mod tiering;
 
 use std::path::PathBuf;
 
 use environment::Environment;
-use host::NativeApplication;
+pub use host::NativeApplication;
+pub use machine::Version;
 
-pub use crate::cli::log;
 use config::{Flags, OptionFlags, ServeFlags, Settings};
-use running::{Dependencies, Running};
+use running::Dependencies;
+pub use running::Running;
 
 /// A node in your own binary, with your applications linked in.
 ///
@@ -32,6 +47,7 @@ use running::{Dependencies, Running};
 /// no module. Every node in the cluster must run a binary that links in that version.
 ///
 /// ```no_run
+/// # use server as seachange;
 /// # struct Counter;
 /// # impl sdk::Application for Counter {
 /// #     fn apply(&self, _: &mut sdk::Context<'_>, _: sdk::Command<'_>) -> Result<sdk::Reply, sdk::Refusal> {

@@ -161,7 +161,7 @@ impl Running {
                     return reason;
                 }
                 ExitReason::Restart(reason) => {
-                    warn!(reason, "restarting this node");
+                    warn!(target: log_target!(), reason, "restarting this node");
                     match self.launcher.assemble().await {
                         Err(error) if may_reuse && error.removed().is_some() => {
                             (reason, self.launcher.start_as_new_member().await)
@@ -172,7 +172,7 @@ impl Running {
             };
             match restarted {
                 Ok(instance) => {
-                    info!("this node is serving again");
+                    info!(target: log_target!(), "this node is serving again");
                     (self.launcher.dependencies.began)(&instance);
                     self.node = Some(instance);
                 }
@@ -223,7 +223,7 @@ impl Running {
                 ));
             }
             Decision::Refused { reason, .. } => return Err(reason),
-            _ => info!("leaving the cluster permanently"),
+            _ => info!(target: log_target!(), "leaving the cluster permanently"),
         }
         let left = timeout(&self.launcher.environment, DEPARTURE_MAX, instance.ended()).await;
         left.map(drop)
@@ -244,7 +244,8 @@ impl Running {
         }
     }
 
-    pub(crate) async fn shutdown_for_exit(self) {
+    #[doc(hidden)]
+    pub async fn shutdown_for_exit(self) {
         if let Some(instance) = self.node {
             instance.shutdown_for_exit().await;
         }

@@ -131,7 +131,7 @@ read_from_file! {
 }
 
 /// Parses a UTC time into Unix milliseconds.
-pub(crate) fn time_ms(text: &str) -> Result<u64, &'static str> {
+pub fn time_ms(text: &str) -> Result<u64, &'static str> {
     let time = humantime::parse_rfc3339_weak(text).ok();
     let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
     let ms = since.and_then(|since| u64::try_from(since.as_millis()).ok());

@@ -12,7 +12,7 @@ use super::kind::Kind;
 
 /// The description of one setting.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Setting {
+pub struct Setting {
     /// The name of the field in the flags struct.
     pub field: &'static str,
     /// The key in the configuration file, from which the names of the flag and the variable are derived.
@@ -31,7 +31,7 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    pub fn new<K: Kind>(field: &'static str, help: &'static str) -> Setting {
+    pub(super) fn new<K: Kind>(field: &'static str, help: &'static str) -> Setting {
         Setting {
             field,
             key: field,
@@ -92,7 +92,7 @@ impl Setting {
     }
 
     /// Returns the command-line argument. It has no clap default, which would override the configuration file.
-    pub fn argument<K: Kind>(&self) -> Arg {
+    pub(super) fn argument<K: Kind>(&self) -> Arg {
         let help = match self.default.or(self.if_unset) {
             Some(default) => format!("{} [default: {default}]", self.help),
             None => self.help.to_owned(),
@@ -104,7 +104,7 @@ impl Setting {
     }
 
     /// Applies the default and checks the range.
-    pub fn resolve<K: Kind>(&self, configured: Option<K::Value>) -> Result<Resolved<K::Value>, Error> {
+    pub(super) fn resolve<K: Kind>(&self, configured: Option<K::Value>) -> Result<Resolved<K::Value>, Error> {
         let resolved = Resolved {
             key: self.key,
             is_configured: configured.is_some(),

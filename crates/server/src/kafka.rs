@@ -30,7 +30,7 @@ pub(super) async fn open(
     for (name, (address, advertised)) in validated(config, kafka).map_err(Error::KafkaListeners)? {
         let listener = listen(environment, "kafka-listeners", &address).await?;
         let address = listener.local_addr();
-        tracing::info!(name, %address, "opened an additional Kafka listener");
+        tracing::info!(target: log_target!(), name, %address, "opened an additional Kafka listener");
         opened.push(KafkaListener {
             name,
             listener,
@@ -101,7 +101,7 @@ fn parse(flag: &str, list: Option<&str>) -> Result<BTreeMap<String, Address>, St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::config::Flags;
+    use crate::config::Flags;
 
     #[test]
     fn unusable_listeners_are_rejected() {

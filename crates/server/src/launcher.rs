@@ -21,7 +21,7 @@ pub struct Dependencies {
 }
 
 impl Dependencies {
-    pub(crate) fn real(config: &Config) -> Dependencies {
+    pub fn real(config: &Config) -> Dependencies {
         Dependencies {
             state: real_state(config),
             began: Arc::new(|_| ()),
@@ -65,7 +65,7 @@ impl Launcher {
         if let Some(retention) = self.config.keep_removed
             && let Err(error) = reuse::purge_expired(disk, data, retention, self.environment.clock.wall_ms())
         {
-            warn!(%error, "the data of a removed member must be deleted manually");
+            warn!(target: log_target!(), %error, "the data of a removed member must be deleted manually");
         }
         Ok(instance)
     }
@@ -86,6 +86,7 @@ impl Launcher {
             _ => self.disk_error(&error),
         })?;
         warn!(
+            target: log_target!(),
             old_data = %old_data.display(),
             "the data directory belonged to a removed member: its data was set aside, and this node joins as a new member"
         );

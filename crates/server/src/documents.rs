@@ -9,12 +9,12 @@ use client::wire::AppManifest;
 /// An embedded manifest is invalid.
 pub fn documents() -> anyhow::Result<[(AppManifest, bytes::Bytes); 2]> {
     let level_2 = (
-        AppManifest::from_toml(include_str!("../../bundled/documents/level-2/manifest.toml"))?,
-        bytes::Bytes::from_static(include_bytes!("../../bundled/documents/level-2/documents.wasm")),
+        AppManifest::from_toml(include_str!("../bundled/documents/level-2/manifest.toml"))?,
+        bytes::Bytes::from_static(include_bytes!("../bundled/documents/level-2/documents.wasm")),
     );
     let current = (
-        AppManifest::from_toml(include_str!("../../bundled/documents/manifest.toml"))?,
-        bytes::Bytes::from_static(include_bytes!("../../bundled/documents/documents.wasm")),
+        AppManifest::from_toml(include_str!("../bundled/documents/manifest.toml"))?,
+        bytes::Bytes::from_static(include_bytes!("../bundled/documents/documents.wasm")),
     );
     Ok([level_2, current])
 }

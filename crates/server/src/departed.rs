@@ -90,12 +90,12 @@ pub fn mark_removed(disk: &Arc<dyn Disk>, data: &Path, now_ms: u64) -> io::Resul
 }
 
 /// Returns whether the node in a directory has recorded its removal.
-pub(crate) fn is_marked(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+pub fn is_marked(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
     disk.exists(&data.join(MARKER_FILE))
 }
 
 /// Durably deletes the record of a removal, after a recovery has made the node the only voter.
-pub(crate) fn clear_mark(disk: &dyn Disk, data: &Path) -> io::Result<()> {
+pub fn clear_mark(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     if is_marked(disk, data)? {
         disk.remove_file(&data.join(MARKER_FILE))?;
         disk.sync_dir(data)?;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use client::wire::AppManifest;
 use toml::de::{DeTable, DeValue};
 
-use crate::cli::exit::CliError;
+use super::exit::CliError;
 
 #[derive(Debug, Clone)]
-pub(super) struct ManifestFile {
+pub struct ManifestFile {
     path: PathBuf,
     text: String,
 }

@@ -46,13 +46,14 @@ impl MemoryBudget {
         let cache_bytes = limits.cache_bytes + tiering.url.as_ref().map_or(0, |_| tiering.cache_bytes);
         if cache_bytes > budget_bytes / 4 * 3 || budget_bytes.saturating_sub(cache_bytes) < BUDGET_BYTES_MIN / 2 {
             tracing::warn!(
+            target: log_target!(),
                 budget_bytes,
                 cache_bytes,
                 "the node may exceed its memory budget because its caches are too large: reduce --cache-bytes or \
                  --tiering-cache-bytes"
             );
         } else {
-            tracing::info!(budget_bytes, cache_bytes, "the node has a memory budget");
+            tracing::info!(target: log_target!(), budget_bytes, cache_bytes, "the node has a memory budget");
         }
     }
 }

@@ -1,0 +1,4 @@
+//! The counterparts of the example applications, which the demo and the simulator share.
+
+pub mod ledger;
+pub mod receiver;
