@@ -11,12 +11,14 @@ use environment::{BoxFuture, Environment, Security};
 use futures::future::OptionFuture;
 use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
-use node::{ExitReason, Node, StartError};
+use node::{ExitReason, Node};
 use store::log::LogOptions;
 use store::state::{Backend, DiskBackend, DiskOptions, StateOptions};
 use store::streams::StreamOptions;
 
 use super::config::{Address, Config, MemoryBudget, Options};
+pub use super::error::Error;
+use super::listener::listen;
 use super::startup_probes::StartupProbes;
 use super::{backup, calls, documents, identity, metrics, owner, tiering};
 
@@ -24,56 +26,6 @@ use super::{backup, calls, documents, identity, metrics, owner, tiering};
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 /// The time that busy workers have to end before the process exits.
 const EXIT_JOIN_LIMIT: Duration = Duration::from_secs(1);
-
-/// An error that prevented a node from starting. Each message gives the cause and a remedy.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The node cannot listen on a configured address.
-    #[error("cannot listen on {address} (--{flag}): {error}; is another process using the port?")]
-    Listen {
-        /// The flag that configures the address.
-        flag: &'static str,
-        /// The address that could not be bound.
-        address: Address,
-        /// The operating system's error.
-        error: std::io::Error,
-    },
-    /// The configured TLS files are unusable.
-    #[error("cannot set up TLS: {0}; seachange cert show FILE shows what a file contains")]
-    Tls(credentials::Error),
-    /// The node cannot verify tokens from the identity provider.
-    #[error("cannot verify JWTs: {0}")]
-    Jwt(credentials::Error),
-    /// The settings of the continuous backup are unusable.
-    #[error("cannot set up the backup: {0}")]
-    Backup(objects::Error),
-    /// The settings of tiered storage are unusable.
-    #[error("cannot set up tiered storage: {0}")]
-    Tiering(objects::Error),
-    /// The endpoints file, or a file that it names, is unusable.
-    #[error("cannot set up the endpoints (--endpoints-file): {0}")]
-    Endpoints(String),
-    /// The settings of the additional Kafka listeners are unusable.
-    #[error("cannot set up the Kafka listeners: {0}")]
-    KafkaListeners(String),
-    /// The data directory's owner secret cannot be stored.
-    #[error("cannot store the data directory's secret: {0}")]
-    Owner(std::io::Error),
-    /// The node itself failed to start.
-    #[error(transparent)]
-    Node(#[from] StartError),
-}
-
-impl Error {
-    /// Returns the reason why the node was removed from its cluster, if that prevented the start.
-    #[must_use]
-    pub fn removed(&self) -> Option<&str> {
-        match self {
-            Error::Node(StartError::Removed(reason)) => Some(reason),
-            _ => None,
-        }
-    }
-}
 
 /// A running instance of a node. It exists from the node's start until the node is stopped or cannot continue.
 pub struct Assembled {
@@ -427,18 +379,5 @@ fn program_check(registry: Registry) -> ProgramCheck {
         Some(runner) => transform::compile(runner, &registry, contract),
         // Without the transform application, the plan is rejected anyway.
         None => Vec::new(),
-    })
-}
-
-pub(super) async fn listen(
-    environment: &Environment,
-    flag: &'static str,
-    address: &Address,
-) -> Result<Box<dyn environment::Listener>, Error> {
-    let bound = environment.network.bind(&address.to_string()).await;
-    bound.map_err(|error| Error::Listen {
-        flag,
-        address: address.clone(),
-        error,
     })
 }

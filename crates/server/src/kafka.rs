@@ -7,8 +7,9 @@ use edge::KafkaListener;
 use environment::Environment;
 use machine::limits::ADDRESS_BYTES_MAX;
 
-use super::assemble::{Error, listen};
 use super::config::{Address, Config, Kafka};
+use super::error::Error;
+use super::listener::listen;
 
 /// The maximum number of additional listeners.
 const LISTENERS_MAX: usize = 16;

@@ -4,7 +4,8 @@
 //! It defines no command of the CLI, so the simulator does not depend on the CLI. Applications use this crate through
 //! `seachange`, which re-exports it.
 
-/// Expands to the log target of the current module. Log filters name these modules by their paths in `seachange`.
+/// Expands to the log target of the current module. Every event of this crate must use it, because log filters name these
+/// modules by their paths in `seachange`.
 macro_rules! log_target {
     () => {
         concat!("seachange::", module_path!())
@@ -17,10 +18,12 @@ pub mod calls;
 pub mod config;
 pub mod departed;
 mod documents;
+mod error;
 pub mod gateway;
 mod identity;
 mod kafka;
 mod launcher;
+mod listener;
 pub mod log;
 pub mod metrics;
 pub mod operator;
@@ -151,5 +154,13 @@ impl ServerBuilder {
         })?;
         let dependencies = Dependencies::real(&settings.config);
         Ok(Running::start_with_settings(settings, environment, self.native, dependencies).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn log_targets_keep_their_released_prefix() {
+        assert_eq!(log_target!(), "seachange::server::tests");
     }
 }
