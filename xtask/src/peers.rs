@@ -1,9 +1,9 @@
 //! Benchmarks Seachange against other systems: installs their binaries, builds `bench/` and runs it.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 use crate::clients::{install_node_tools, pip_install};
 use crate::releases::LATEST;
@@ -180,4 +180,12 @@ pub fn run_checked(command: &mut Command, what: &str) -> anyhow::Result<()> {
         bail!("{what}: {:?} failed with {status}", command.get_program());
     }
     Ok(())
+}
+
+/// Runs a command, and returns its standard output.
+pub fn output_of(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("cannot run {:?}", command.get_program()))?;
+    ensure!(output.status.success(), "{command:?} failed with {}", output.status);
+    Ok(String::from_utf8(output.stdout)?)
 }

@@ -41,7 +41,7 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
         "usage: cargo xtask stress [{}]...",
         known.join(" | ")
     );
-    test_runner::prepare(root)?;
+    test_runner::prepare(root, &[])?;
     releases::run(root)?;
     let is_done = AtomicBool::new(false);
     std::thread::scope(|threads| {

@@ -7,7 +7,8 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use sim::explore::run_isolated;
 use sim::script::Script;
 
-/// The scenarios that take more than 4 CPU seconds. Only full runs include them.
+/// The scenarios that take more than 4 CPU seconds. The default run of `cargo xtask test` includes a share of them,
+/// which depends on the commit.
 const SLOW: &[&str] = &[
     "backup-retention-keeps-its-window",
     "cluster-revert-keeps-later-values",

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const WORKSPACE_CRATES: [(&str, &[&str]); 19] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 20] = [
     ("machine", &["record-batch"]),
     ("environment", &[]),
     ("store", &["machine", "environment", "record-batch"]),
@@ -78,6 +78,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 19] = [
     // A separate crate, because the tests of `node` use it, and `sim` depends on `node`.
     ("sim-world", &["machine", "environment", "store"]),
     ("xtask", &[]),
+    ("workspace-hack", &[]),
     // Every crate under apps/.
     ("apps", &["sdk"]),
 ];

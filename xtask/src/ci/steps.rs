@@ -58,7 +58,7 @@ pub const ALL: &[Step] = &[
     step("mutants-apply", Always, Prepare, |root| {
         repository::report("mutants", &mutants::check(root)?)
     }),
-    step(BUILD, Always, Prepare, |root| test_runner::prepare(root).map(drop)),
+    step(BUILD, Always, Prepare, |root| test_runner::prepare(root, &[]).map(drop)),
     step("latest-release", Smoke, Prepare, releases::provide_latest),
     step("releases", Full, Prepare, releases::run),
     step("python-lint", Always, Wait, python::run),

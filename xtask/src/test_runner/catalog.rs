@@ -1,12 +1,15 @@
 //! Builds the test executables, and lists their tests.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use crate::peers::cargo;
+use super::names::Names;
+use super::targets::{self, Target, field};
+use super::{END_TO_END, USE_THE_BINARY};
+use crate::peers::{cargo, output_of};
 
 /// One test function, or all documentation tests.
 pub struct Test {
@@ -21,6 +24,21 @@ pub struct Test {
 }
 
 impl Test {
+    pub(super) fn documentation(root: &Path) -> Test {
+        Test {
+            suite: "workspace".to_owned(),
+            name: "documentation".to_owned(),
+            ignored: None,
+            executable: None,
+            directory: root.to_owned(),
+        }
+    }
+
+    /// Returns whether the test's id contains one of `filters`, or there is no filter.
+    pub fn matches(&self, filters: &[&str]) -> bool {
+        filters.is_empty() || filters.iter().any(|filter| self.id().contains(filter))
+    }
+
     pub fn id(&self) -> String {
         format!("{} {}", self.suite, self.name)
     }
@@ -38,45 +56,59 @@ impl Test {
     }
 }
 
-/// Returns all tests of the workspace.
-pub fn build(root: &Path) -> anyhow::Result<Vec<Test>> {
-    let arguments = [
-        "test",
-        "--workspace",
-        "--no-run",
-        "--message-format=json-render-diagnostics",
-    ];
-    let mut tests = vec![Test {
-        suite: "workspace".to_owned(),
-        name: "documentation".to_owned(),
-        ignored: None,
-        executable: None,
-        directory: root.to_owned(),
-    }];
-    for line in output_of(cargo(root).args(arguments))?.lines() {
-        let artifact: Value = serde_json::from_str(line)?;
-        if artifact["profile"]["test"] == true {
-            tests.extend(tests_of(&artifact)?);
+/// Builds the targets in which one of `filters` can match, and returns all their tests, sorted. Without a filter, it builds
+/// the whole workspace.
+pub fn build(root: &Path, filters: &[&str]) -> anyhow::Result<Vec<Test>> {
+    let targets = targets::all(root)?;
+    let names: Vec<Names> = targets.iter().map(Names::read).collect::<anyhow::Result<_>>()?;
+    let documentation = Test::documentation(root);
+    let selections = if documentation.matches(filters) {
+        vec![vec!["--workspace".to_owned()]]
+    } else {
+        targets::selections(&needed(&targets, &names, filters))
+    };
+    let mut tests = vec![documentation];
+    for selection in selections {
+        let mut command = cargo(root);
+        command.args(["test", "--no-run", "--message-format=json-render-diagnostics"]);
+        for line in output_of(command.args(selection))?.lines() {
+            let artifact: Value = serde_json::from_str(line)?;
+            if artifact["profile"]["test"] != true {
+                continue;
+            }
+            let source = Path::new(field(&artifact, "/target/src_path")?);
+            let known = targets.iter().zip(&names).find(|(target, _)| target.source == source);
+            let (target, names) = known.with_context(|| format!("{} is not a test target", source.display()))?;
+            for test in tests_of(target, Path::new(field(&artifact, "/executable")?))? {
+                ensure!(
+                    names.may_match(&test.id()),
+                    "a filter would miss the test `{}`, because its name was not found in its source file. Declare it \
+                     with `#[test]` on a line of its own, or extend xtask/src/test_runner/names.rs.",
+                    test.id()
+                );
+                tests.push(test);
+            }
         }
     }
     tests.sort_by_cached_key(Test::id);
     Ok(tests)
 }
 
-fn tests_of(artifact: &Value) -> anyhow::Result<Vec<Test>> {
-    let field = |pointer: &str| {
-        let value = artifact.pointer(pointer).and_then(Value::as_str);
-        value.with_context(|| format!("Cargo's message lacks {pointer}"))
-    };
-    let executable = Path::new(field("/executable")?);
-    let directory = Path::new(field("/manifest_path")?)
-        .parent()
-        .context("a manifest has no directory")?;
-    let target = match field("/target/kind/0")? {
-        "test" => field("/target/name")?,
-        "bin" => "bin",
-        _ => "lib",
-    };
+fn needed<'a>(targets: &'a [Target], names: &[Names], filters: &[&str]) -> Vec<&'a Target> {
+    let matching = targets.iter().zip(names);
+    let matching = matching.filter(|(_, names)| filters.iter().any(|filter| names.may_match(filter)));
+    let mut suites: Vec<String> = matching.map(|(target, _)| target.suite()).collect();
+    if suites.iter().any(|suite| USE_THE_BINARY.contains(&suite.as_str())) {
+        suites.push(END_TO_END.to_owned());
+    }
+    targets
+        .iter()
+        .filter(|target| suites.contains(&target.suite()))
+        .collect()
+}
+
+fn tests_of(target: &Target, executable: &Path) -> anyhow::Result<Vec<Test>> {
+    let directory = &target.directory;
     let list = |flags: &[&str]| {
         output_of(
             harness(executable, directory)
@@ -91,7 +123,7 @@ fn tests_of(artifact: &Value) -> anyhow::Result<Vec<Test>> {
     let ask = |name: &&str| output_of(harness(executable, directory).args(["--exact", name]));
     let reasons: String = ignored.iter().map(ask).collect::<anyhow::Result<_>>()?;
     let test = |name: &str| Test {
-        suite: format!("{}/{target}", directory.file_name().unwrap_or_default().display()),
+        suite: target.suite(),
         name: name.to_owned(),
         ignored: ignored.contains(&name).then(|| reason(&reasons, name).to_owned()),
         executable: Some(executable.to_owned()),
@@ -117,12 +149,6 @@ fn harness(executable: &Path, directory: &Path) -> Command {
     let mut command = Command::new(executable);
     command.current_dir(directory).env("CARGO_MANIFEST_DIR", directory);
     command
-}
-
-fn output_of(command: &mut Command) -> anyhow::Result<String> {
-    let output = command.stderr(Stdio::inherit()).output()?;
-    ensure!(output.status.success(), "{command:?} failed with {}", output.status);
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 #[cfg(test)]

@@ -4,8 +4,11 @@
 //! the first test, and neither records CPU time nor selects tests by their prerequisites.
 
 mod catalog;
+mod names;
 mod report;
 mod requirements;
+mod rotation;
+mod targets;
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -17,9 +20,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use crate::measure;
-use catalog::Test;
-pub use report::closing_line;
-use report::{Outcome, Report};
+pub use catalog::Test;
+use report::Report;
+pub use report::{Outcome, closing_line};
 pub use requirements::Scope;
 
 const WORK_DIR: &str = "target/test-results";
@@ -28,6 +31,10 @@ const DEADLINE: Duration = Duration::from_secs(300);
 const IGNORED_DEADLINE: Duration = Duration::from_secs(900);
 /// The suite whose tests mostly wait for other processes.
 const END_TO_END: &str = "seachange/end_to_end";
+/// The suites that run the binary. The build of [`END_TO_END`] provides it.
+const USE_THE_BINARY: [&str; 2] = [END_TO_END, "sim/chaos"];
+/// The suite whose tests are the files in `crates/sim/scenarios`.
+const SCENARIOS: &str = "sim/scenarios";
 /// The end-to-end test that fills the shared module cache.
 const WARM_UP: &str = "binary::built_in_modules_compile";
 
@@ -43,33 +50,52 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     run_scope(root, scope, &filters)
 }
 
-/// Builds the tests, and fills the shared module cache. Without it, each new node would compile the built-in modules
-/// while a request waits.
-pub fn prepare(root: &Path) -> anyhow::Result<Vec<Test>> {
+/// Builds and returns the tests whose suite and name contain one of `filters`, or all of them if there is no filter.
+///
+/// If one of them runs the binary, it also fills the shared module cache. Without that cache, each new node would compile
+/// the built-in modules while a request waits.
+pub fn prepare(root: &Path, filters: &[&str]) -> anyhow::Result<Vec<Test>> {
     fs::create_dir_all(root.join(WORK_DIR))?;
-    let tests = catalog::build(root)?;
-    let warm_up = tests.iter().find(|test| test.name == WARM_UP);
-    let mut command = warm_up
-        .context("the test that fills the module cache is missing")?
-        .command();
-    let ended = measure::run(command.arg("--nocapture").stdout(Stdio::null()), Some(IGNORED_DEADLINE))?;
-    ensure!(ended.status.success(), "{WARM_UP} failed with {}", ended.status);
+    let mut tests = catalog::build(root, filters)?;
+    rotation::include(&mut tests, rotation::group(root));
+    let uses_binary = |test: &Test| test.matches(filters) && USE_THE_BINARY.contains(&test.suite.as_str());
+    if tests.iter().any(uses_binary) {
+        let warm_up = tests.iter().find(|test| test.name == WARM_UP);
+        let mut command = warm_up
+            .context("the test that fills the module cache is missing")?
+            .command();
+        let ended = measure::run(command.arg("--nocapture").stdout(Stdio::null()), Some(IGNORED_DEADLINE))?;
+        ensure!(ended.status.success(), "{WARM_UP} failed with {}", ended.status);
+    }
+    tests.retain(|test| test.matches(filters));
+    Ok(tests)
+}
+
+/// Like [`prepare`], but omits the tests that are outside `scope` or lack a prerequisite, and prints how many those are.
+pub fn runnable(root: &Path, scope: Scope, filters: &[&str]) -> anyhow::Result<Vec<Test>> {
+    let mut report = Report::default();
+    let tests = without_obstacles(root, scope, filters, &mut report)?;
+    report.print_ignored();
+    Ok(tests)
+}
+
+fn without_obstacles(root: &Path, scope: Scope, filters: &[&str], report: &mut Report) -> anyhow::Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    for test in prepare(root, filters)? {
+        match requirements::obstacle(root, scope, test.ignored.as_deref())? {
+            Some(reason) => report.ignore(&test, reason),
+            None => tests.push(test),
+        }
+    }
     Ok(tests)
 }
 
 /// Runs the tests of `scope` whose suite and name contain one of `filters`, or all of them if there is no filter.
 pub fn run_scope(root: &Path, scope: Scope, filters: &[&str]) -> anyhow::Result<()> {
-    let mut tests = prepare(root)?;
-    tests.retain(|test| filters.is_empty() || filters.iter().any(|filter| test.id().contains(filter)));
-    tests.sort_by_key(|test| (test.suite != END_TO_END, test.suite.starts_with("sim/")));
     let mut report = Report::default();
-    let mut queue = VecDeque::new();
-    for test in &tests {
-        match requirements::obstacle(root, scope, test.ignored.as_deref())? {
-            Some(reason) => report.ignore(test, reason),
-            None => queue.push_back(test),
-        }
-    }
+    let mut tests = without_obstacles(root, scope, filters, &mut report)?;
+    tests.sort_by_key(|test| (test.suite != END_TO_END, test.suite.starts_with("sim/")));
+    let queue = VecDeque::from_iter(&tests);
     let workers = std::thread::available_parallelism().map_or(2, |processors| processors.get() * 2);
     let queue = &Mutex::new(queue);
     let (sender, outcomes) = mpsc::channel();
@@ -95,7 +121,8 @@ pub fn run_scope(root: &Path, scope: Scope, filters: &[&str]) -> anyhow::Result<
     report.finish(root, scope)
 }
 
-fn execute(root: &Path, test: &Test, worker: usize) -> anyhow::Result<Outcome> {
+/// Runs one test in its own process. Concurrent calls must pass different values of `worker`.
+pub fn execute(root: &Path, test: &Test, worker: usize) -> anyhow::Result<Outcome> {
     // A pipe would stay open for as long as any process that the test leaves behind.
     let path = root.join(WORK_DIR).join(format!("{}-{worker}.log", std::process::id()));
     let log = File::create(&path)?;

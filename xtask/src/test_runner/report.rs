@@ -16,6 +16,13 @@ pub struct Outcome {
     pub output: String,
 }
 
+impl Outcome {
+    pub fn passed(&self) -> bool {
+        // A test that exits the process has not reached its end, even if the status is 0.
+        self.measurement.status.success() && has_passed_a_test(&self.output)
+    }
+}
+
 #[derive(Default)]
 pub struct Report {
     passed: usize,
@@ -34,8 +41,7 @@ impl Report {
 
     pub fn add(&mut self, test: &Test, outcome: &Outcome) {
         let Outcome { measurement, output } = outcome;
-        // A test that exits the process has not reached its end, even if the status is 0.
-        let result = if measurement.status.success() && has_passed_a_test(output) {
+        let result = if outcome.passed() {
             self.passed += 1;
             "ok"
         } else {
@@ -48,6 +54,12 @@ impl Report {
         self.rows += &format!("{}\t{}\t{result}\t{}\n", test.suite, test.name, measurement.columns());
     }
 
+    pub fn print_ignored(&self) {
+        for (reason, count) in &self.ignored {
+            println!("{count} ignored: {reason}");
+        }
+    }
+
     /// Prints the failures and the totals. Fails if a test has failed, or if none has run.
     pub fn finish(self, root: &Path, scope: Scope) -> anyhow::Result<()> {
         for (name, output) in &self.failures {
@@ -56,9 +68,7 @@ impl Report {
         for (name, _) in &self.failures {
             println!("failed: {name}");
         }
-        for (reason, count) in &self.ignored {
-            println!("{count} ignored: {reason}");
-        }
+        self.print_ignored();
         let times = format!("{WORK_DIR}/{scope:?}.tsv").to_lowercase();
         fs::write(
             root.join(&times),
