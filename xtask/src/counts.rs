@@ -1,176 +1,139 @@
-//! Counts the instructions on the command path under valgrind, and compares them with a recorded baseline.
+//! Counts the instructions on the command path under valgrind, and compares them with those of the latest release.
 //!
 //! Timings on a busy machine vary by tens of percent, but the instruction count of one thread doing fixed work does
 //! not. Counts do not reflect waits, caches or the kernel, which the benchmarks cover. The workloads are in
-//! `crates/seachange/benches/counts.rs`. They are built with the test profile, so that the test build is reused.
+//! `crates/seachange/benches/counts.rs`.
+//!
+//! No count is recorded. The release is built from its commit and counted in the same run, so small increases add up
+//! until the next release, and both sides have the same compiler, libc and processor.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::panic::resume_unwind;
-use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
 
+use crate::peers::{cargo, output_of};
 use crate::prerequisites::skip;
+use crate::releases::LATEST;
 use crate::repository;
 
-const BASELINE: &str = "crates/seachange/benches/counts.txt";
-/// The directory for valgrind's output, which callgrind_annotate can read.
-const OUTPUT_DIR: &str = "target/counts";
-/// The allowed deviation from the baseline, in percent. Runs of the same build differ by at most a fifth of this. For
-/// comparison, one extra hash of each row that apply touches adds 1.3%.
-const TOLERANCE_PERCENT: f64 = 1.0;
-const FILE_HEADER: &str = "\
-# Instructions that one operation of each workload in counts.rs takes, and what counted them. Written by
-# `cargo xtask counts --accept`.
-";
+/// The directory for the release's executable, and for valgrind's output, which callgrind_annotate can read.
+const WORK_DIR: &str = "target/counts";
+/// The allowed increase since the latest release, in percent.
+const INCREASE_PERCENT_MAX: f64 = 3.0;
+/// The large crates that the workloads' package depends on, but that no workload calls. They are not optimized.
+const UNUSED_CRATES: [&str; 4] = ["seachange", "seachange-edge", "seachange-node", "seachange-server"];
 
-/// Counts all workloads and compares them with the baseline. With `--accept`, records them as the new baseline instead.
+/// Instructions per operation, by workload.
+type Counts = BTreeMap<String, u64>;
+
+/// Counts all workloads, and compares them with the latest release.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
-    let accept = match arguments {
-        [] => false,
-        [flag] if flag == "--accept" => true,
-        _ => bail!("usage: cargo xtask counts [--accept]"),
-    };
-    let Some(tools) = tools() else {
-        ensure!(!accept, "valgrind was not found: apt-get install valgrind");
+    ensure!(arguments.is_empty(), "usage: cargo xtask counts");
+    if Command::new("valgrind").arg("--version").output().is_err() {
         return skip("counts", "valgrind was not found. Install Debian's package valgrind.");
-    };
-    let found = Counts {
-        tools,
-        instructions: count_all(root)?,
-    };
-    if accept {
-        fs::write(root.join(BASELINE), found.to_text())?;
-        println!("counts: recorded the baseline in {BASELINE}");
+    }
+    let Some(released) = released_executable(root)? else {
         return Ok(());
-    }
-    let baseline = Counts::parse(&repository::read(root, BASELINE)?)?;
+    };
+    let baseline = count_all(&released, &root.join(WORK_DIR).join("released"))?;
+    let found = count_all(&build(cargo(root))?, &root.join(WORK_DIR).join("current"))?;
     print!("{}", table(&baseline, &found));
-    if baseline.tools != found.tools {
-        // A different compiler generates different code, and a different libc or processor copies memory differently.
-        // Any difference would therefore not be caused by the change under test.
-        let reason = format!(
-            "{BASELINE} was recorded with {}, but this machine has {}. Run `cargo xtask counts --accept` on an unchanged \
-             tree to record a baseline.",
-            baseline.tools, found.tools
-        );
-        return skip("the comparison of counts", reason);
-    }
-    let (problems, hints) = compare(&baseline, &found);
-    for hint in hints {
-        println!("counts: {hint}");
-    }
-    repository::report("counts", &problems)
+    repository::report("counts", &compare(&baseline, &found))
 }
 
-/// A set of measured or recorded instruction counts.
-struct Counts {
-    /// The toolchain and platform on which the counts depend.
-    tools: String,
-    /// Instructions per operation, by workload.
-    instructions: BTreeMap<String, u64>,
-}
-
-impl Counts {
-    fn parse(text: &str) -> anyhow::Result<Counts> {
-        let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-        let tools = lines.next().with_context(|| format!("{BASELINE} is empty"))?.to_owned();
-        let instructions = lines.map(pair).collect::<anyhow::Result<_>>()?;
-        Ok(Counts { tools, instructions })
+/// Returns the workloads of the latest release, which are built once for each compiler and profile.
+fn released_executable(root: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let compiler = output_of(Command::new("rustc").arg("-vV").current_dir(root))?;
+    let manifest: toml::Table = repository::read(root, "Cargo.toml")?.parse()?;
+    let profile = manifest.get("profile").and_then(|profiles| profiles.get("release"));
+    let flags = std::env::var_os("RUSTFLAGS");
+    let settings = Sha256::digest(format!("{compiler} {profile:?} {flags:?} {UNUSED_CRATES:?}"));
+    let settings: String = settings[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let directory = root.join(WORK_DIR);
+    let executable = directory.join(format!("counts-{}-{settings}", LATEST.version));
+    if !executable.exists() {
+        let Some(checkout) = LATEST.check_out(root, &directory.join("source"))? else {
+            return Ok(None);
+        };
+        eprintln!("counts: building the workloads of release {}", LATEST.version);
+        // Renamed when it is complete, so that an interrupted run leaves no truncated executable.
+        let partial = directory.join("partial");
+        fs::copy(build(checkout.cargo())?, &partial)?;
+        fs::rename(partial, &executable)?;
+        fs::remove_dir_all(checkout.directory)?;
     }
-
-    fn to_text(&self) -> String {
-        let counts = self
-            .instructions
-            .iter()
-            .map(|(name, count)| format!("{name} {count}\n"));
-        format!("{FILE_HEADER}{}\n{}", self.tools, counts.collect::<String>())
-    }
+    Ok(Some(executable))
 }
 
-/// Parses a line that consists of a name and a number.
-fn pair(line: &str) -> anyhow::Result<(String, u64)> {
-    let invalid = || format!("expected a name and a number, found {line:?}");
-    let (name, number) = line.split_once(' ').with_context(invalid)?;
-    Ok((name.to_owned(), number.parse().with_context(invalid)?))
+/// Builds the workloads in the release profile, and returns their executable.
+fn build(mut cargo: Command) -> anyhow::Result<PathBuf> {
+    cargo.args(["rustc", "--release", "--package=seachange", "--bench=counts"]);
+    cargo.arg("--message-format=json-render-diagnostics");
+    cargo.args(UNUSED_CRATES.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")));
+    // This flag applies only to the workloads themselves, which belong to the package `seachange`.
+    let messages = output_of(cargo.args(["--", "-Copt-level=3"]))?;
+    let mut artifacts = messages.lines().filter_map(|line| line.parse::<Value>().ok());
+    let workloads =
+        artifacts.find(|artifact| artifact["target"]["name"] == "counts" && artifact["executable"].is_string());
+    let executable = workloads.as_ref().and_then(|artifact| artifact["executable"].as_str());
+    Ok(executable
+        .context("Cargo did not report the executable of the workloads")?
+        .into())
 }
 
-/// Returns the problems, and hints about improvements that should be recorded in the baseline.
-fn compare(baseline: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
-    let (mut problems, mut hints) = (Vec::new(), Vec::new());
-    for (name, now) in &found.instructions {
-        let Some(before) = baseline.instructions.get(name) else {
-            problems.push(format!("{name} has no baseline: run cargo xtask counts --accept"));
-            continue;
+/// Returns the problems. A workload that the release lacks has no limit yet.
+fn compare(baseline: &Counts, found: &Counts) -> Vec<String> {
+    let version = LATEST.version;
+    let problem = |(name, before): (&String, &u64)| {
+        let Some(now) = found.get(name) else {
+            return Some(format!(
+                "the workload {name} of release {version} is missing. Restore it."
+            ));
         };
         let percent = percent(*before, *now);
-        let differs = format!("{name}: {now} instructions per operation, baseline {before} ({percent:+.1} %)");
-        if percent > TOLERANCE_PERCENT {
-            problems.push(format!(
-                "{differs}; the allowed increase is {TOLERANCE_PERCENT} %. Run `callgrind_annotate \
-                     {OUTPUT_DIR}/{name}.out` to find the additional work on the command path. If it is intended, run \
-                     cargo xtask counts --accept and explain it in the commit message"
-            ));
-        } else if percent < -TOLERANCE_PERCENT {
-            hints.push(format!(
-                "{differs}; to lock in the improvement, run cargo xtask counts --accept"
-            ));
-        }
-    }
-    let gone = baseline
-        .instructions
-        .keys()
-        .filter(|name| !found.instructions.contains_key(*name));
-    problems.extend(gone.map(|name| format!("{name} has a baseline but no workload: run cargo xtask counts --accept")));
-    (problems, hints)
+        (percent > INCREASE_PERCENT_MAX).then(|| {
+            format!(
+                "{name} takes {now} instructions per operation, {percent:.1} % more than in release {version}. The limit \
+                 is {INCREASE_PERCENT_MAX} %. To find the additional work, compare the output of callgrind_annotate for \
+                 {WORK_DIR}/current/{name}.out and {WORK_DIR}/released/{name}.out."
+            )
+        })
+    };
+    baseline.iter().filter_map(problem).collect()
 }
 
 fn percent(before: u64, now: u64) -> f64 {
-    (now as f64 / before as f64 - 1.0) * 100.0
+    (now as f64 - before as f64) * 100.0 / before as f64
 }
 
 fn table(baseline: &Counts, found: &Counts) -> String {
-    let row = |(name, now): (&String, &u64)| match baseline.instructions.get(name) {
-        Some(before) => format!("{name:<14} {now:>8} {before:>8} {:>+7.2} %\n", percent(*before, *now)),
-        None => format!("{name:<14} {now:>8}\n"),
+    let row = |(name, now): (&String, &u64)| match baseline.get(name) {
+        Some(before) => format!("{name:<20} {now:>8} {before:>8} {:>+7.2} %\n", percent(*before, *now)),
+        None => format!("{name:<20} {now:>8}\n"),
     };
-    let rows: String = found.instructions.iter().map(row).collect();
-    format!("{:<14} {:>8} {:>8}\n{rows}", "per operation", "now", "baseline")
+    let rows: String = found.iter().map(row).collect();
+    format!("{:<20} {:>8} {:>8}\n{rows}", "per operation", "now", LATEST.version)
 }
 
-/// Describes the toolchain and platform on which the counts depend. Returns `None` if valgrind is missing.
-fn tools() -> Option<String> {
-    let valgrind = first_line("valgrind", "--version")?;
-    let compiler = first_line("rustc", "--version").unwrap_or_default();
-    let libc = first_line("ldd", "--version").unwrap_or_default();
-    // The libc version is the last word. It follows the package version, which changes with every patch release.
-    let libc = libc.rsplit(' ').next().unwrap_or_default();
-    // libc selects its memory copy routines by AVX2 support. In other respects, valgrind emulates the same processor
-    // everywhere.
-    let has_avx2 = fs::read_to_string("/proc/cpuinfo").is_ok_and(|text| text.contains(" avx2 "));
-    let processor = format!("{}{}", std::env::consts::ARCH, if has_avx2 { " with avx2" } else { "" });
-    Some(format!("{compiler}, {valgrind}, libc {libc}, {processor}"))
-}
-
-fn first_line(program: &str, flag: &str) -> Option<String> {
-    let output = Command::new(program).arg(flag).output().ok()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().next().map(|line| line.trim().to_owned())
-}
-
-fn count_all(root: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
-    fs::create_dir_all(root.join(OUTPUT_DIR))?;
-    let listed = run_checked(cargo(root).stderr(Stdio::inherit()), "the list of workloads")?;
-    let workloads = String::from_utf8_lossy(&listed.stdout).into_owned();
+/// Counts each workload of `executable`, and writes valgrind's output to `directory`.
+fn count_all(executable: &Path, directory: &Path) -> anyhow::Result<Counts> {
+    fs::create_dir_all(directory)?;
+    let workloads = output_of(&mut Command::new(executable))?;
+    ensure!(!workloads.is_empty(), "{} lists no workloads", executable.display());
     let remaining = Mutex::new(workloads.lines());
     let next = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
     let count_one = |line: &str| {
-        let (name, operations) = pair(line)?;
-        let instructions = count(root, &name)?;
-        anyhow::Ok((name, instructions / operations))
+        let invalid = || format!("expected a name and a number of operations, found {line:?}");
+        let (name, operations) = line.split_once(' ').with_context(invalid)?;
+        let operations: std::num::NonZeroU64 = operations.parse().with_context(invalid)?;
+        anyhow::Ok((name.to_owned(), count(executable, name, directory)? / operations))
     };
     // Counts do not depend on the load of the machine, so the workloads run in parallel.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -185,16 +148,17 @@ fn count_all(root: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
 }
 
 /// Returns the instruction count of one round of a workload.
-fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
-    let written = root.join(OUTPUT_DIR).join(name).with_extension("out");
-    // Run valgrind as cargo's runner, because only cargo knows the path of the executable.
-    let runner = format!(
-        "target.'cfg(all())'.runner = ['valgrind', '--tool=callgrind', '--collect-atstart=no', \
-         '--toggle-collect=*instructions_counted*', '--callgrind-out-file={}']",
-        written.display()
-    );
-    let mut command = cargo(root);
-    run_checked(command.args(["--config", &runner, "--", name]), name)?;
+fn count(executable: &Path, name: &str, directory: &Path) -> anyhow::Result<u64> {
+    let written = directory.join(name).with_extension("out");
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args([
+        "--quiet",
+        "--tool=callgrind",
+        "--collect-atstart=no",
+        "--toggle-collect=*instructions_counted*",
+    ]);
+    valgrind.arg(format!("--callgrind-out-file={}", written.display()));
+    output_of(valgrind.arg(executable).arg(name))?;
     let text = fs::read_to_string(&written).with_context(|| format!("cannot read {}", written.display()))?;
     total(&text).with_context(|| format!("{} has no total, or counted nothing", written.display()))
 }
@@ -205,66 +169,34 @@ fn total(text: &str) -> Option<u64> {
     line.trim().parse().ok().filter(|total| *total > 0)
 }
 
-/// Returns the cargo command that runs the workloads. It uses the test profile and the features of the whole workspace,
-/// so that only the workload executable must be built.
-fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(root).args([
-        "bench",
-        "--quiet",
-        "--workspace",
-        "--profile",
-        "dev",
-        "--bench",
-        "counts",
-    ]);
-    command
-}
-
-fn run_checked(command: &mut Command, what: &str) -> anyhow::Result<Output> {
-    let output = command.output().context("cannot run cargo")?;
-    if !output.status.success() {
-        bail!(
-            "{what} failed ({}):\n{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        );
-    }
-    Ok(output)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn counts(pairs: &[(&str, u64)]) -> Counts {
-        Counts {
-            tools: "rustc 1".to_owned(),
-            instructions: pairs.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect(),
+        pairs.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
+    }
+
+    #[test]
+    fn increase_above_three_percent_fails() {
+        for (now, problems) in [(500, 0), (1000, 0), (1030, 0), (1031, 1)] {
+            assert_eq!(
+                compare(&counts(&[("a", 1000)]), &counts(&[("a", now)])).len(),
+                problems,
+                "{now}"
+            );
         }
     }
 
     #[test]
-    fn baseline_survives_round_trip() {
-        let before = counts(&[("a", 1), ("b", 20)]);
-        let after = Counts::parse(&before.to_text()).unwrap();
-        assert_eq!((after.tools, after.instructions), (before.tools, before.instructions));
-        assert!(Counts::parse("rustc 1\na b\n").is_err());
+    fn workload_can_be_added_but_not_removed() {
+        assert_eq!(compare(&counts(&[]), &counts(&[("a", 1)])).len(), 0);
+        assert_eq!(compare(&counts(&[("a", 1)]), &counts(&[("b", 1)])).len(), 1);
     }
 
     #[test]
-    fn regression_fails_and_improvement_hints() {
-        let baseline = counts(&[("a", 1000)]);
-        for (now, problems, hints) in [(1000, 0, 0), (1009, 0, 0), (1011, 1, 0), (991, 0, 0), (989, 0, 1)] {
-            let (found_problems, found_hints) = compare(&baseline, &counts(&[("a", now)]));
-            assert_eq!((found_problems.len(), found_hints.len()), (problems, hints), "{now}");
-        }
-    }
-
-    #[test]
-    fn added_or_removed_workload_fails() {
-        assert_eq!(compare(&counts(&[]), &counts(&[("a", 1)])).0.len(), 1);
-        assert_eq!(compare(&counts(&[("a", 1)]), &counts(&[])).0.len(), 1);
+    fn baseline_cannot_be_accepted() {
+        assert!(run(Path::new(""), &["--accept".to_owned()]).is_err());
     }
 
     #[test]

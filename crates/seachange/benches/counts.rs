@@ -3,6 +3,10 @@
 //! `counts` lists the workloads and their numbers of operations. `counts NAME` runs one workload, under valgrind.
 //! Everything runs on one thread, without randomness, and with the in-memory store (the disk store has its own
 //! threads). The instruction count is therefore reproducible, regardless of the machine's load.
+//!
+//! The counts are compared with those of the same workloads in the latest release. Add workloads, but do not change the
+//! work of an existing one. If a workload calls `node`, `edge`, `server` or `seachange`, remove that crate from
+//! `UNUSED_CRATES` in `xtask/src/counts.rs`.
 #![allow(missing_docs, clippy::disallowed_methods)] // a standalone program that uses real files
 
 mod fixtures;
