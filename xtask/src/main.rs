@@ -42,15 +42,16 @@ usage: cargo xtask TASK
   test          run all Rust tests, or those whose names contain a filter (--full: also the slow ones and older releases)
   ci            run the linters, the type checks, the smoke tests and the Rust tests, or the named steps
                 (--full: every check; --resume: omit the steps that have passed; --list: only list the steps)
-  stress        run all or the named real-time suites five times beside a CPU load
+  stress        run many copies at a time of every test that runs in real time, or of those whose names contain a filter
+                (--copies K: at a time; --runs N: of each test; --full: also the slow ones, older releases and the client suites)
   arrows        check the allowed dependencies of crates, folders and files
   tidy          check file and function lengths, names, paths, and untested limits
   guests        build the checked-in WASM modules in apps/ (--check: compare them with a fresh build)
-  counts        compare instruction counts on the command path with the baseline (--accept: record a new baseline)
+  counts        compare instruction counts on the command path with those of the latest release
   clients       lint the client libraries, and test them and generated clients against target/debug/seachange
                 (--build: only rebuild clients/typescript/dist)
   typescript    lint the TypeScript SDK, compare its modules with their sources, and test it against target/debug/seachange
-                (--build: rebuild the modules; bench: compare the Rust and TypeScript ledgers on target/release/seachange)
+                (--build: rebuild the modules; bench: compare the Rust and TypeScript ledgers)
   console       lint the web console, compare its assets with a fresh build, and test it in Chromium (or run the named npm scripts)
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
@@ -67,13 +68,14 @@ usage: cargo xtask TASK
   semver        compare the supported Rust API (or the named libraries) with the latest release, with cargo-semver-checks
   dist          build the binary archive, the Debian package and the container image in target/dist
   dist-test     test those artifacts, `cargo install --git` and `cargo package` (or run the named tests)
+  bench-build   build the binary in the profile for benchmarks, and print its path
   peers         compare throughput, latency and resource use with etcd and NATS JetStream (accepts the flags of bench/)
                 (--summary: only four write loads, with their ratios)
                 (kafka: measure the Kafka port, transactions, tiered storage and restarts instead)
   growth        measure scaling, stream reads, failover, tail latency, background work and network delay (--only NAMES)
                 growth idle measures the cost of idle groups, partitions, consumers, tokens, roles and watchers
-                peers and growth measure a release build or the binary in SEACHANGE, beside the latest release
-                (--baseline BINARY: beside that binary instead; --no-baseline: alone)
+                peers and growth measure an optimized build or the binary in SEACHANGE, beside the latest release
+                (--baseline BINARY: beside that binary instead; --no-baseline: alone; --release: in the release profile)
   reverts       measure the cost of lossless reverts beside the latest release (--help lists the flags)";
 
 fn main() -> ExitCode {
@@ -118,6 +120,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "semver" => semver::run(&root, rest),
         "dist" => dist::run(&root, rest),
         "dist-test" => dist::test::run(&root, rest),
+        "bench-build" => peers::build(&root, rest),
         "peers" => peers::run(&root, rest),
         "reverts" => peers::reverts(&root, rest),
         "growth" => peers::growth(&root, rest),

@@ -11,6 +11,8 @@ use crate::typescript::tsx;
 
 /// The flag that omits the comparison with the latest release. It is not passed to the benchmark.
 const NO_BASELINE: &str = "--no-baseline";
+/// The flag that builds Seachange in the `release` profile instead of `bench`. It is not passed to the benchmark.
+const RELEASE: &str = "--release";
 
 /// Runs the comparison with other systems. `flags` are passed to the benchmark.
 pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
@@ -35,12 +37,12 @@ fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     let (scripts, work_dir) = (root.join("bench/kafka"), root.join("target/peers/kafka"));
     let python = work_dir.join("python");
     pip_install(&scripts.join("requirements.txt"), &work_dir, &python)?;
-    let binary = current_binary(root)?;
+    let binary = current_binary(root, flags)?;
     let mut bench = Command::new("python3");
     bench.env("PYTHONPATH", &python).arg("-B").arg(scripts.join("main.py"));
     bench.arg("--seachange").arg(binary);
     bench.arg("--nats").arg(python.join("bin/nats-server"));
-    bench.arg("--place").arg(work_dir.join("data")).args(flags);
+    bench.arg("--place").arg(work_dir.join("data")).args(forwarded(flags));
     run_checked(&mut bench, "the benchmark")
 }
 
@@ -59,12 +61,12 @@ pub fn reverts(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     std::fs::create_dir_all(&place)?;
     let mut bench = tsx(root, ".");
     bench.env("TMPDIR", place);
-    bench.arg("sdk/typescript/tests/reverts/main.ts").args(flags);
+    bench.arg("sdk/typescript/tests/reverts/main.ts").args(forwarded(flags));
     if !has_any(flags, &["--seachange", "--help", "-h"]) {
-        bench.arg("--seachange").arg(current_binary(root)?);
+        bench.arg("--seachange").arg(current_binary(root, flags)?);
     }
     if !has_any(flags, &["--baseline", "--help", "-h"]) {
-        bench.arg("--baseline").arg(baseline_binary(root)?);
+        bench.arg("--baseline").arg(baseline_binary(root, flags)?);
     }
     run_checked(&mut bench, "the benchmark")
 }
@@ -74,20 +76,56 @@ fn has_any(flags: &[String], wanted: &[&str]) -> bool {
     names.any(|name| wanted.contains(&name))
 }
 
-/// Returns the binary that `SEACHANGE` names, or else builds an optimized one.
-fn current_binary(root: &Path) -> anyhow::Result<PathBuf> {
-    if let Some(binary) = std::env::var_os("SEACHANGE") {
-        return Ok(root.join(binary));
+/// Returns `flags` without the flag that selects the profile.
+pub fn forwarded(flags: &[String]) -> impl Iterator<Item = &String> {
+    flags.iter().filter(|flag| *flag != RELEASE)
+}
+
+/// Returns the Cargo profile for both the measured binary and the baseline. A binary that the user supplies is assumed
+/// to be a release build.
+fn profile(flags: &[String], is_supplied: bool) -> &'static str {
+    if is_supplied || has_any(flags, &[RELEASE, "--seachange"]) {
+        "release"
+    } else {
+        "bench"
     }
-    run_checked(cargo(root).args(["build", "--quiet", "--release"]), "seachange")?;
-    Ok(root.join("target/release/seachange"))
+}
+
+/// Runs `cargo xtask bench-build [--release]`.
+pub fn build(root: &Path, flags: &[String]) -> anyhow::Result<()> {
+    ensure!(
+        forwarded(flags).count() == 0,
+        "usage: cargo xtask bench-build [{RELEASE}]"
+    );
+    println!("{}", build_binary(root, profile(flags, false))?.display());
+    Ok(())
+}
+
+/// Returns the binary that `SEACHANGE` names, or else builds an optimized one.
+pub fn current_binary(root: &Path, flags: &[String]) -> anyhow::Result<PathBuf> {
+    match std::env::var_os("SEACHANGE") {
+        Some(binary) => Ok(root.join(binary)),
+        None => build_binary(root, profile(flags, false)),
+    }
+}
+
+fn build_binary(root: &Path, profile: &str) -> anyhow::Result<PathBuf> {
+    // Cargo writes the binaries of both profiles to `release`, so one would replace the other.
+    let target = root.join(if profile == "release" { "target" } else { "target/bench" });
+    let mut build = cargo(root);
+    build
+        .env("CARGO_BUILD_BUILD_DIR", root.join("target"))
+        .env("CARGO_TARGET_DIR", &target);
+    run_checked(build.args(["build", "--profile", profile]), "building seachange")?;
+    Ok(target.join("release/seachange"))
 }
 
 /// Returns an optimized binary of the latest release, which is built on first use. The binaries in `target/releases`
 /// are unsuitable, because they may have been built in the development profile.
-fn baseline_binary(root: &Path) -> anyhow::Result<PathBuf> {
+fn baseline_binary(root: &Path, flags: &[String]) -> anyhow::Result<PathBuf> {
     let version = LATEST.version;
-    let binary = root.join(format!("target/peers/seachange-{version}"));
+    let profile = profile(flags, std::env::var_os("SEACHANGE").is_some());
+    let binary = root.join(format!("target/peers/seachange-{version}-{profile}"));
     if binary.exists() {
         return Ok(binary);
     }
@@ -96,7 +134,7 @@ fn baseline_binary(root: &Path) -> anyhow::Result<PathBuf> {
         format!("cannot build release {version} without its sources. Pass --baseline BINARY or {NO_BASELINE}.")
     })?;
     eprintln!("building release {version} as the baseline, which takes several minutes; {NO_BASELINE} skips it");
-    let build = ["build", "--quiet", "--release", "--bin", "seachange"];
+    let build = ["build", "--quiet", "--profile", profile, "--bin", "seachange"];
     run_checked(checkout.cargo().args(build), "building the baseline")?;
     // Renamed when it is complete, so that an interrupted run leaves no truncated binary.
     let partial = root.join("target/peers/baseline.partial");
@@ -134,12 +172,12 @@ fn prepare(root: &Path, subcommand: &str, flags: &[String]) -> anyhow::Result<Co
     bench
         .args(["--quiet", "--release", "--", subcommand])
         .arg("--seachange")
-        .arg(current_binary(root)?)
+        .arg(current_binary(root, flags)?)
         .arg("--place")
         .arg(root.join("target/peers/data"))
-        .args(flags.iter().filter(|flag| *flag != NO_BASELINE));
+        .args(forwarded(flags).filter(|flag| *flag != NO_BASELINE));
     if !has_any(flags, &["--baseline", NO_BASELINE, "--help", "-h"]) {
-        bench.arg("--baseline").arg(baseline_binary(root)?);
+        bench.arg("--baseline").arg(baseline_binary(root, flags)?);
     }
     Ok(bench)
 }
@@ -188,4 +226,19 @@ pub fn output_of(command: &mut Command) -> anyhow::Result<String> {
     let output = output.with_context(|| format!("cannot run {:?}", command.get_program()))?;
     ensure!(output.status.success(), "{command:?} failed with {}", output.status);
     Ok(String::from_utf8(output.stdout)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn baseline_has_the_profile_of_the_binary() {
+        let flags = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(profile(&flags("--rounds 1"), false), "bench");
+        assert_eq!(profile(&flags("--rounds 1"), true), "release");
+        assert_eq!(profile(&flags("--seachange=binary"), false), "release");
+        assert_eq!(profile(&flags("--release"), false), "release");
+        assert!(forwarded(&flags("--release --rounds 1")).eq(&flags("--rounds 1")));
+    }
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{bail, ensure};
 
 use crate::clients::{install_node_tools, node_tool, with_node_tools};
-use crate::peers::run_checked;
+use crate::peers::{current_binary, forwarded, run_checked};
 use crate::repository;
 
 const SDK: &str = "sdk/typescript";
@@ -29,11 +29,13 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         [task, flags @ ..] if task == "bench" => {
             install_node_tools(root)?;
             let mut benchmark = tsx(root, SDK);
-            let binary = std::env::var_os("SEACHANGE").unwrap_or_else(|| root.join("target/release/seachange").into());
-            benchmark.env("SEACHANGE", std::path::absolute(binary)?);
-            run_checked(benchmark.arg("tests/benchmark.ts").args(flags), "the benchmark")
+            benchmark.env("SEACHANGE", current_binary(root, flags)?);
+            run_checked(
+                benchmark.arg("tests/benchmark.ts").args(forwarded(flags)),
+                "the benchmark",
+            )
         }
-        _ => bail!("usage: cargo xtask typescript [--build | bench [NODES [SECONDS [ROUNDS]]]]"),
+        _ => bail!("usage: cargo xtask typescript [--build | bench [--release] [NODES [SECONDS [ROUNDS]]]]"),
     }
 }
 
