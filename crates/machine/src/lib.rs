@@ -134,7 +134,7 @@ pub use state::comparison::{Comparison, Difference};
 pub use state::machine::{LEVEL_MAX, Machine, Output, World};
 pub use state::restore::{catalog_in, level_in, restore_row};
 pub use state::settings::{ChangeSetting, Setting};
-pub use state::system::{NODE_TABLE, SYSTEM_TABLE};
+pub use state::system::{NODE_TABLE, SYSTEM_TABLE, TABLE_FIRST};
 pub use streams::model::{Consumer, Consumers};
 pub use tables::feeds::RowChange;
 pub use tables::indexes::{name_of, next_drop, next_fill};

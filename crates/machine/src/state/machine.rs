@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The highest level that this binary supports.
-pub const LEVEL_MAX: Level = Level(4);
+pub const LEVEL_MAX: Level = Level(5);
 
 /// The resources that applying an entry may use.
 pub struct World<'a> {

@@ -1,10 +1,27 @@
 //! The reserved tables, and the rows of the system table.
+//!
+//! | Ids | Use |
+//! |---|---|
+//! | Below [`TABLE_FIRST`] | Reserved tables of levels 1 to 4 |
+//! | From [`TABLE_FIRST`] | Allocated in ascending order, to the tables, indexes and other stores of applications |
+//! | [`RESERVED_FROM_LEVEL_5`] | Reserved tables of later levels |
+//! | Above | Placeholders in rehearsals, which never have rows |
+
+use std::ops::Range;
 
 use crate::log::codec::Codec;
 use crate::{Row, StateError, StateRead, StateTxn, TableId};
 
-/// The tables that do not belong to an application, with their ids.
+/// The ids for reserved tables that are added at level 5 or later. Such a table must stay empty below its level.
+///
+/// Every release allocates ids consecutively, so a cluster reaches this range only after it has created more than four
+/// billion tables.
+pub(crate) const RESERVED_FROM_LEVEL_5: Range<TableId> = TableId(0xffff_0000)..TableId(0xffff_1000);
+
+/// The tables that do not belong to an application, with their ids. A new table takes the next id in
+/// [`RESERVED_FROM_LEVEL_5`].
 #[derive(Clone, Copy)]
+#[repr(u32)]
 pub(crate) enum ReservedTable {
     System = 0,
     Modules = 1,
@@ -22,7 +39,24 @@ pub(crate) enum ReservedTable {
 
 impl ReservedTable {
     pub(crate) const fn id(self) -> TableId {
-        TableId(self as u32)
+        let id = TableId(self as u32);
+        // Each id initializes a constant, so a table outside the ranges does not compile.
+        assert!(id.is_reserved(), "the id of a reserved table is in a reserved range");
+        id
+    }
+}
+
+impl TableId {
+    /// Returns whether the id is in one of the ranges for reserved tables.
+    #[must_use]
+    pub const fn is_reserved(self) -> bool {
+        self.0 < TABLE_FIRST.0 || (RESERVED_FROM_LEVEL_5.start.0 <= self.0 && self.0 < RESERVED_FROM_LEVEL_5.end.0)
+    }
+
+    /// Returns whether the id is in the range that is allocated to applications.
+    #[must_use]
+    pub const fn is_allocatable(self) -> bool {
+        TABLE_FIRST.0 <= self.0 && self.0 < RESERVED_FROM_LEVEL_5.start.0
     }
 }
 
@@ -46,7 +80,7 @@ pub(crate) const ARCHIVE_TABLE: TableId = ReservedTable::Archive.id();
 /// The table that is reserved for node-local rows. The state machine never reads it.
 pub const NODE_TABLE: TableId = ReservedTable::Node.id();
 /// The lowest id of an application table.
-pub(crate) const TABLE_FIRST: TableId = TableId(16);
+pub const TABLE_FIRST: TableId = TableId(16);
 /// The key prefix of sessions in the system table. The big-endian session id follows.
 pub(crate) const SESSION_PREFIX: &[u8] = b"session/";
 /// The key prefix of consumers in the system table. The stream, a slash and the consumer's name follow.
@@ -99,4 +133,26 @@ pub(crate) fn decode<T: Codec>(key: &[u8], bytes: &[u8]) -> Result<T, StateError
             String::from_utf8_lossy(key)
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_ranges_do_not_overlap() {
+        for (id, is_reserved, is_allocatable) in [
+            (0, true, false),
+            (15, true, false),
+            (16, false, true),
+            (0xfffe_ffff, false, true),
+            (0xffff_0000, true, false),
+            (0xffff_0fff, true, false),
+            (0xffff_1000, false, false),
+            (u32::MAX, false, false),
+        ] {
+            assert_eq!(TableId(id).is_reserved(), is_reserved, "{id:x}");
+            assert_eq!(TableId(id).is_allocatable(), is_allocatable, "{id:x}");
+        }
+    }
 }

@@ -11,8 +11,8 @@ use machine::log::codec::{Codec, Error as CodecError};
 use machine::remainders::{self, Purpose};
 use machine::{
     Application, Body, Caller, Catalog, Contract, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome,
-    Output, Read, ReadError, ReadValue, Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId,
-    TimeMs, Version, record,
+    Output, Read, ReadError, ReadValue, Request, RequestView, RequestsBy, Row, Shape, StateRead, TABLE_FIRST,
+    TRANSFORM, TableId, TimeMs, Version, record,
 };
 use store::format::{self, Format, RECORDING};
 use store::state::{Backend, MemoryBackend, State, Write};
@@ -272,6 +272,11 @@ impl Recording {
 
     /// Validates the invariants that the encoding does not enforce.
     fn check(&self) -> Result<(), String> {
+        if let Some((name, id)) = self.tables.iter().find(|(_, id)| !id.is_allocatable()) {
+            return Err(format!(
+                "table {name} has the id {id}, which no application table can have"
+            ));
+        }
         let mut before = self.start;
         for entry in &self.entries {
             let index = entry.index;
@@ -478,14 +483,14 @@ impl<'a> Trial<'a> {
             reversible: None,
             history: Vec::new(),
         };
-        let table_next = recording.tables.values().map(|id| id.0 + 1).max().unwrap_or(0);
+        let last_table = recording.tables.values().max();
         let catalog = Catalog {
             cluster: machine::ClusterCatalog {
                 level: LEVEL_MAX,
                 ..machine::ClusterCatalog::default()
             },
             applications: [(recording.application.clone(), application)].into(),
-            table_next: TableId(table_next.max(FIRST_TABLE)),
+            table_next: last_table.map_or(TABLE_FIRST, |last| TableId(last.0 + 1)),
             ..Catalog::default()
         };
         let machine = Machine::of(catalog, recording.start, recording.time);
@@ -579,9 +584,6 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// The lowest id of an application table. Lower ids belong to the state machine's internal tables.
-const FIRST_TABLE: u32 = 16;
-
 fn state_of(rows: &[RecordedRow]) -> Result<State, Error> {
     let backend = MemoryBackend::default();
     for rows in rows.chunks(REPLAY_LOAD_ROWS) {
@@ -661,6 +663,16 @@ mod tests {
         ] {
             let bytes = recording(entries).to_file().unwrap();
             assert_eq!(Recording::from_file(&bytes, Path::new("x")).is_ok(), is_right);
+        }
+    }
+
+    #[test]
+    fn only_application_table_ids_are_accepted() {
+        for (id, is_accepted) in [(16, true), (15, false), (0xffff_0000, false), (u32::MAX, false)] {
+            let mut recording = recording(Vec::new());
+            recording.tables.insert("t".into(), TableId(id));
+            let read = Recording::from_file(&recording.to_file().unwrap(), Path::new("x"));
+            assert_eq!(read.is_ok(), is_accepted, "{id}");
         }
     }
 

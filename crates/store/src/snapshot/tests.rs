@@ -22,6 +22,7 @@ fn rows() -> MemoryBackend {
         (TableId(0), Bytes::from_static(b"position"), Some(row(40))),
         (NODE_TABLE, Bytes::from_static(b"members"), Some(row(10))),
         (TableId(17), Bytes::from_static(b"large"), Some(row(3 << 20))),
+        (TableId(0xffff_0000), Bytes::from_static(b"reserved"), Some(row(20))),
     ];
     for number in 0_u32..5000 {
         let key = Bytes::copy_from_slice(&number.to_be_bytes());
@@ -78,7 +79,7 @@ fn round_trip_omits_node_local_rows() {
     let backend = rows();
     let header = header(&backend);
     let totals = write(&RealDisk, &path, &header, &*backend.view()).unwrap();
-    assert_eq!(totals.rows, 5002);
+    assert_eq!(totals.rows, 5003);
     let (read, found) = read_all(&path).unwrap();
     assert_eq!(read, header);
     backend

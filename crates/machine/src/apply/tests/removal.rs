@@ -18,7 +18,11 @@ impl Run {
 
     /// Returns the number of rows in application tables.
     fn rows_left(&self) -> usize {
-        self.rows.rows.keys().filter(|(table, _)| *table >= TableId(16)).count()
+        self.rows
+            .rows
+            .keys()
+            .filter(|(table, _)| table.is_allocatable())
+            .count()
     }
 }
 

@@ -275,7 +275,7 @@ fn application_purge_deletes_retained_tables() {
     run.remove("notes", "");
     run.purge();
     assert!(run.machine.catalog().retained_tables.is_empty());
-    assert!(!run.rows.rows.keys().any(|(table, _)| *table >= TableId(16)));
+    assert!(!run.rows.rows.keys().any(|(table, _)| table.is_allocatable()));
 }
 
 #[test]

@@ -9,10 +9,12 @@ use crate::apps::contract::events::apply_downcasts;
 use crate::command::context::random::Entropy;
 use crate::command::context::{CommandContext, Tables};
 use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts, upcast_payload};
+use crate::limits::MANIFEST_ITEMS_MAX;
 use crate::log::entry::RequestView;
 use crate::manifest::EVENT_VERSION_FIRST;
 use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
+use crate::state::system::RESERVED_FROM_LEVEL_5;
 use crate::{
     ApplicationVersion, Call, Catalog, ChangeId, Failure, FailureCode, Feature, Index, LossyDocument, Manifest, Misuse,
     Outcome, Rehearser, Schedule, StateRead, Stop, TableId, TransformError, Trial, TrialResult, Upgrade,
@@ -21,6 +23,10 @@ use crate::{
 /// The highest placeholder id for tables that only the new version declares, which get their real ids at the switch.
 /// Placeholders count down from this id. No real table uses them, so they read as empty.
 const PLACEHOLDER_TABLE: TableId = TableId(u32::MAX);
+const _: () = assert!(
+    (PLACEHOLDER_TABLE.0 - RESERVED_FROM_LEVEL_5.end.0) as usize >= MANIFEST_ITEMS_MAX,
+    "placeholders never reach the reserved tables"
+);
 
 /// A command to rehearse, with the active version's tables and result.
 #[derive(Clone, Copy)]

@@ -196,7 +196,7 @@ mod tests {
     use crate::{Catalog, LEVEL_MAX};
 
     /// The level of the latest release.
-    const RELEASED: Level = Level(3);
+    const RELEASED: Level = Level(4);
 
     #[test]
     fn released_levels_keep_their_features() {
@@ -215,7 +215,7 @@ mod tests {
         let last = released.map(|body| body.number()).max();
         assert_eq!(
             last,
-            Some(70),
+            Some(74),
             "a new kind requires a feature of a level above {RELEASED}"
         );
     }

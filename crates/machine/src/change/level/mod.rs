@@ -105,9 +105,12 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
         crate::tables::indexes::rescan_incomplete(catalog, time);
     }
     crate::levels_1_to_3::derive_records(catalog, from);
-    for name in catalog.applications.keys().cloned().collect::<Vec<_>>() {
-        crate::tables::remainders::stores::open_shapes(catalog, &name);
-        crate::tables::checks::begin_missing(catalog, &name);
+    // Opening the stores of a change twice would replace some of them, so later raises must not repeat it.
+    if level == Feature::Remainders.level() {
+        for name in catalog.applications.keys().cloned().collect::<Vec<_>>() {
+            crate::tables::remainders::stores::open_shapes(catalog, &name);
+            crate::tables::checks::begin_missing(catalog, &name);
+        }
     }
     let what = ChangeEventKind::LevelRaised {
         level,

@@ -276,7 +276,9 @@ mod tests {
             changes cluster.settings cluster.members contracts.indexes indexes feeds contracts.moves moves expiring \
             contracts.config written cluster.service cluster.access cluster.security topics contracts.internal \
             archived group journals replications origins lineage topic_copies cluster.admission cluster.certificates \
-            cluster.backup_configurations cluster.scram_sha512 contracts.endpoints cluster.calls";
+            cluster.backup_configurations cluster.scram_sha512 contracts.endpoints cluster.calls remainders \
+            recorded_moves contracts.chains contracts.row_schemas row_checks scan_ends background_checks discards \
+            contracts.steps steps renames precopy cluster.access.acls topic_defaults kafka_import random_secret key_pauses";
         let stored = stored_fields().collect::<Vec<_>>().join(" ");
         assert!(stored.starts_with(released), "{stored}");
     }

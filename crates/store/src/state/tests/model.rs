@@ -41,7 +41,8 @@ enum Action {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    let table = || 1..3_u32;
+    // Two neighbors, and the first id that is reserved from level 5.
+    let table = || proptest::sample::select(&[1_u32, 2, 0xffff_0000][..]);
     let key = || 0..24_u8;
     prop_oneof![
         8 => (table(), key(), any::<u8>()).prop_map(|(table, key, document)| Action::Put { table, key, document }),

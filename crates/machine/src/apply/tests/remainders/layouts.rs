@@ -44,7 +44,9 @@ pub(super) fn raise(shop: &mut Shop) {
             level_max: LEVEL_MAX,
             ..register(11, "a")
         }));
-        shop.run.control(Body::RaiseLevel(LEVEL_MAX));
+    }
+    for level in shop.catalog().cluster.level.0 + 1..=LEVEL_MAX.0 {
+        shop.run.control(Body::RaiseLevel(Level(level)));
     }
     assert_eq!(shop.catalog().cluster.level, LEVEL_MAX);
 }

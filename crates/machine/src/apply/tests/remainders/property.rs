@@ -293,7 +293,7 @@ fn check(level: Level, generations: Vec<Generation>, operations: &[Operation]) -
     }
     (0..KEYS).for_each(|key| model.perform(&Operation::Delete(key)));
     model.shop.settle();
-    let left = (model.shop.run.rows.rows.iter()).find(|((table, _), _)| *table >= crate::state::system::TABLE_FIRST);
+    let left = (model.shop.run.rows.rows.iter()).find(|((table, _), _)| table.is_allocatable());
     prop_assert_eq!(left, None, "remainders are deleted with their rows");
     let catalog = model.shop.catalog();
     prop_assert_eq!(&Catalog::from_bytes(&catalog.to_bytes()).unwrap(), catalog);

@@ -66,6 +66,17 @@ fn reverted() -> Shop {
 }
 
 #[test]
+fn later_raise_keeps_the_open_stores() {
+    let mut shop = deployed(&fields("ab"));
+    shop.upgrade(&fields("abc"));
+    let before = shop.catalog().clone();
+    assert!(!before.remainders.is_empty());
+    super::layouts::raise(&mut shop);
+    assert_eq!(shop.catalog().remainders, before.remainders);
+    assert_eq!(shop.catalog().table_next, before.table_next);
+}
+
+#[test]
 fn new_enum_value_requires_finalize() {
     let mut shop = deployed(&statuses(1, &[1]));
     let mut wider = statuses(1, &[1, 2]);

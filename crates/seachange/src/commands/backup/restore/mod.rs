@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use environment::Environment;
-use machine::{Catalog, LEVEL_MAX};
+use machine::{Catalog, Level};
 use node::backup::restore::Target;
 use node::{RestoreError, RestoreOptions, Restored};
 use serde_json::{Value, json};
@@ -23,6 +23,9 @@ use super::tiering::TieringFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use crate::commands::members::recover::{backend, warnings};
+
+/// The lowest level at which every release can read the records of lost events.
+const LOST_EVENTS_LEVEL: Level = Level(4);
 
 /// Flags of `restore`.
 #[derive(Debug, clap::Args)]
@@ -243,7 +246,7 @@ impl Arguments {
             .lost
             .iter()
             .for_each(|range| output::progress(format!("warning: {range} are lost")));
-        if !restored.lost.is_empty() && restored.level < LEVEL_MAX {
+        if !restored.lost.is_empty() && restored.level < LOST_EVENTS_LEVEL {
             output::progress(
                 "warning: earlier releases take lost events for damage, so trim those ranges before a rollback",
             );
