@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::{real, timeout};
+use machine::log::codec::Codec;
 use machine::{
-    ATOMIC_BATCH_COMMANDS_MAX, Commands, Index, Outcome, Overview, PackedRequests, Reply, Request, Status, SubmitError,
-    Term, TimeMs, limits as log_limits,
+    ATOMIC_BATCH_COMMANDS_MAX, Body, Commands, Entry, Index, Outcome, Overview, PackedRequests, Reply, Request, Status,
+    SubmitError, Term, TimeMs, limits as log_limits,
 };
 use store::state::{DiskBackend, DiskOptions};
 
 use super::{Admission, Event, LeaderTerm, Submission, how_many_fit, pack};
 use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
+use crate::raft::entry_of;
 use crate::service::handle::Handle;
 use crate::{Config, Node};
 
@@ -44,8 +46,8 @@ async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
     waited.await.expect("the condition is met before the timeout");
 }
 
-async fn submit_in(handle: &Handle, leader_term: Term) -> Result<Reply, SubmitError> {
-    let packed = PackedRequests::from(&[request(0)][..]);
+async fn submit_in(handle: &Handle, leader_term: Term, request: &Request) -> Result<Reply, SubmitError> {
+    let packed = PackedRequests::from(std::slice::from_ref(request));
     let (submission, replies) = handle.admission.admit(packed, of(leader_term)).unwrap();
     handle.events.send(Event::Submit(submission)).ok().unwrap();
     replies.await.unwrap().map(|mut replies| replies.remove(0))
@@ -96,12 +98,25 @@ async fn start(directory: &Path) -> Node {
     node
 }
 
+/// Returns the requests in the log, up to and including the entry at `last`. The node appends other entries at any time.
+fn logged_requests(handle: &Handle, last: Index) -> Vec<Request> {
+    let mut requests = Vec::new();
+    for record in handle.log.read(Index(1), last.next(), usize::MAX).unwrap() {
+        let entry = entry_of(&record).map(|bytes| Entry::from_bytes(bytes).unwrap());
+        if let Some(Body::Requests(batch)) = entry.map(|entry| entry.body) {
+            requests.extend(batch);
+        }
+    }
+    requests
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_from_earlier_term_are_rejected() {
+    let [before, stale, after] = [1, 2, 3].map(request);
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let first = node.handle.group.leader_term().unwrap();
-    let reply = submit_in(&node.handle, first).await.unwrap();
+    let reply = submit_in(&node.handle, first, &before).await.unwrap();
     assert!(
         matches!(reply.outcome, Outcome::Failed(_)),
         "there is no such application"
@@ -112,15 +127,10 @@ async fn requests_from_earlier_term_are_rejected() {
     let node = start(directory.path()).await;
     let second = node.handle.group.leader_term().unwrap();
     assert!(second > first);
-    let last = node.handle.status().last;
-    let late = submit_in(&node.handle, first).await;
+    let late = submit_in(&node.handle, first, &stale).await;
     assert_eq!(late, Err(SubmitError::NotLeader { leader: None }));
-    let reply = submit_in(&node.handle, second).await.unwrap();
-    assert_eq!(
-        reply.index,
-        last.next(),
-        "the stale request was not appended to the log"
-    );
+    let reply = submit_in(&node.handle, second, &after).await.unwrap();
+    assert_eq!(logged_requests(&node.handle, reply.index), [before, after]);
     node.shutdown().await;
 }
 
