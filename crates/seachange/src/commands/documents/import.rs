@@ -96,7 +96,7 @@ impl Arguments {
         let mut reading = self.open(&collection, environment).await?;
         if !self.cluster.json {
             output::progress(format!("reading {} as {}", display_name(&self.file), reading.format));
-            reading.survey.describe().into_iter().for_each(output::progress);
+            reading.survey.print();
         }
         let mut ids = RepeatedIds::default();
         if self.dry_run {

@@ -75,6 +75,23 @@ async fn importers_read_columns_alike() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn leading_zero_is_reported_before_sending() {
+    let ((cluster, _), file) = (cluster(1).await, tempfile::NamedTempFile::new().unwrap());
+    let (line, path) = (CommandLine::of(&cluster), file.path().to_str().unwrap());
+    line.install("counter-wat");
+    std::fs::write(path, "id,amount\na,7\nb,050\n").unwrap();
+    let send = ["send", "counter", "count", "--file", path];
+    let remedy = "--type amount=number";
+    // The column types are printed before the first row is sent.
+    let printed = line.run(&send).err;
+    assert_mentions(printed.split_once("column types").unwrap().0, &[remedy]);
+    let summary = line.run_json(&send).json();
+    assert_mentions(summary["warnings"][0].as_str().unwrap(), &[remedy]);
+    assert_mentions(&line.run(&["collection", "import", "rows", path]).err, &[remedy]);
+    line.ok(&[&send[..], &["--dry-run"]].concat());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn exports_have_the_named_form() {
     let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
     let (line, path) = (CommandLine::of(&cluster), |name: &str| {

@@ -8,6 +8,7 @@ use super::ReadOptions;
 use super::cell::{Kinds, excerpt};
 use super::documents::ColumnType;
 use super::number;
+use crate::cli::output;
 
 /// A type that the user has specified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -30,17 +31,28 @@ pub struct Survey {
     pub(super) has_row_names: bool,
     /// The name of each field's type, in the order of the columns.
     pub types: Vec<(String, String)>,
+    /// A warning for each column whose numbers become text because of a leading zero in other cells. They do not affect
+    /// the exit code, because text is usually the intended type.
+    pub warnings: Vec<String>,
 }
 
 impl Survey {
+    /// Prints the warnings and the types, so that the user sees them before the first row is written.
+    pub fn print(&self) {
+        for warning in &self.warnings {
+            output::progress(format!("warning: {}", output::one_line(warning)));
+        }
+        self.describe().into_iter().for_each(output::progress);
+    }
+
     /// Returns a line with the types, or `None` if the file has no columns.
-    pub fn describe(&self) -> Option<String> {
+    pub(super) fn describe(&self) -> Option<String> {
         let types: Vec<_> = self
             .types
             .iter()
             .map(|(field, name)| format!("{field} ({name})"))
             .collect();
-        (!types.is_empty()).then(|| format!("column types: {}", crate::cli::output::one_line(&types.join(", "))))
+        (!types.is_empty()).then(|| format!("column types: {}", output::one_line(&types.join(", "))))
     }
 }
 
@@ -67,7 +79,8 @@ pub(super) struct Column {
     is_inferred: bool,
     /// Whether no check rejects a cell of another type.
     may_mix: bool,
-    has_leading_zero: bool,
+    /// A description of the first cell with a leading zero.
+    leading_zero: Option<String>,
     /// Whether every cell so far is a number with a decimal comma or grouped digits, which inference leaves as text.
     is_formatted: bool,
     /// For each type among the values, their number and a description of the first.
@@ -125,7 +138,7 @@ impl Column {
             is_key,
             respelled_key: None,
             is_inferred,
-            has_leading_zero: false,
+            leading_zero: None,
             is_formatted: is_inferred && !is_key,
             may_mix: is_open,
             seen: BTreeMap::new(),
@@ -160,7 +173,9 @@ impl Column {
                 excerpt(cell)
             ));
         }
-        self.has_leading_zero |= matches!(cell.trim().trim_start_matches('-').as_bytes(), [b'0', b'0'..=b'9', rest @ ..] if rest.iter().all(|it| it.is_ascii_digit() || b".-".contains(it)));
+        if self.leading_zero.is_none() && has_leading_zero(cell) {
+            self.leading_zero = Some(format!("{} on line {line}", excerpt(cell)));
+        }
         self.is_formatted = self.is_formatted && name == "text" && number::is_formatted(cell.trim());
         self.seen
             .entry(name)
@@ -174,7 +189,8 @@ impl Column {
     }
 
     pub fn add_to(&self, survey: &mut Survey) {
-        let is_code = self.is_inferred && self.has_leading_zero;
+        let is_code = self.is_inferred && self.leading_zero.is_some();
+        survey.warnings.extend(self.leading_zero_warning());
         survey.codes.extend(is_code.then(|| self.field.clone()));
         let name = match Vec::from_iter(self.seen.keys().copied()).join(" and ") {
             _ if self.specified == Some(Override::Skip) => "skipped".to_owned(),
@@ -184,6 +200,21 @@ impl Column {
             names => names,
         };
         survey.types.push((self.field.clone(), name));
+    }
+
+    fn leading_zero_warning(&self) -> Option<String> {
+        // A key identifies the same row with either type.
+        let cause = self
+            .leading_zero
+            .as_ref()
+            .filter(|_| self.is_inferred && !self.is_key)?;
+        let (_, number) = self.seen.get("number")?;
+        let word = shell_word(&self.field);
+        Some(format!(
+            "column {:?} is read as text, including numbers such as {number}, because {cause} has a leading zero. \
+             Choose its type with --type {word}=number or --type {word}=text",
+            self.field
+        ))
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
@@ -223,12 +254,20 @@ impl Column {
     }
 }
 
+/// Returns whether a cell is a number or a code, such as `007` or `02134-1234`, that starts with a redundant zero.
+fn has_leading_zero(cell: &str) -> bool {
+    match cell.trim().trim_start_matches('-').as_bytes() {
+        [b'0', b'0'..=b'9', rest @ ..] => rest.iter().all(|byte| byte.is_ascii_digit() || b".-".contains(byte)),
+        _ => false,
+    }
+}
+
 /// Quotes a field, if necessary, for a flag that the user may paste into a shell.
 fn shell_word(field: &str) -> String {
     if field.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it)) {
         return field.to_owned();
     }
-    format!("'{}'", crate::cli::output::one_line(field).replace('\'', "'\\''"))
+    format!("'{}'", output::one_line(field).replace('\'', "'\\''"))
 }
 
 /// Recognizes a column that numbers the rows from 0 or 1, as pandas and R write it.

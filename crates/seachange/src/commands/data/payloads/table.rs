@@ -642,6 +642,29 @@ mod tests {
     }
 
     #[test]
+    fn survey_warns_if_numbers_become_text() {
+        let warnings = |text: &'static str, options: &ReadOptions| {
+            let payloads = super::super::Payloads::open(Box::new(text.as_bytes()), options).unwrap();
+            payloads.survey().unwrap().warnings
+        };
+        let inferred = ReadOptions::default();
+        let found = warnings("id,net sum\na,7\nb,050\nc,060\n", &inferred).concat();
+        for part in ["\"050\" on line 3", "--type 'net sum'=number"] {
+            assert!(found.contains(part), "{found}");
+        }
+        for text in ["id,n\na,007\nb,050\n", "id,n\na,0\nb,0.5\n", "id,n:text\na,7\nb,050\n"] {
+            assert_eq!(warnings(text, &inferred), [""; 0], "{text}");
+        }
+        for chosen in [Override::Text, Override::Number, Override::Mixed] {
+            let options = ReadOptions {
+                overrides: [("n".to_owned(), chosen)].into(),
+                ..ReadOptions::default()
+            };
+            assert_eq!(warnings("id,n\na,7\nb,050\n", &options), [""; 0], "{chosen:?}");
+        }
+    }
+
+    #[test]
     fn formatted_numbers_cause_a_warning() {
         let warnings = |cells: &str| warnings(&format!("a;b\nx;{cells}\n"), &ReadOptions::default()).join("\n");
         for cells in ["1050,25\ny;20,5", "1.050,25", "1 050.25", "1.050.000"] {

@@ -78,7 +78,7 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     };
     if !arguments.cluster.json && reading.format != "NDJSON" {
         output::progress(format!("reading {} as {}", display_name(path), reading.format));
-        reading.survey.describe().into_iter().for_each(output::progress);
+        reading.survey.print();
     }
     if arguments.dry_run {
         let is_json = reading.format.starts_with("NDJSON");
@@ -100,6 +100,9 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
         is_read: false,
     };
     run.report.summary.format = std::mem::take(&mut reading.format);
+    if arguments.cluster.json {
+        run.report.summary.warnings = std::mem::take(&mut reading.survey.warnings);
+    }
     let started = environment.clock.now();
     run.send_all(&mut reading, &mut interrupts, environment, started).await;
     run.conclude(path, environment.clock.now() - started)
@@ -216,7 +219,7 @@ impl Run<'_> {
                 Event::Interrupted => self.interrupted(in_flight.len()),
                 Event::Completed(line) => self.handle_result(line),
                 Event::Read(Batch::Warnings(warnings)) => {
-                    self.report.summary.warnings = warnings;
+                    self.report.summary.warnings.extend(warnings);
                     self.is_read = true;
                 }
                 Event::Read(Batch::Payloads(payloads)) => self.dispatch.offer(payloads),

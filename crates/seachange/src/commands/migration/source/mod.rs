@@ -98,11 +98,9 @@ async fn import_file(
 
     let mut found = DryRun::new(&survey);
     let selection = Selection::of(&file, arguments, &mut found)?;
-    survey
-        .describe()
-        .filter(|_| !arguments.cluster.json)
-        .into_iter()
-        .for_each(output::progress);
+    if !arguments.cluster.json {
+        survey.print();
+    }
     if arguments.kafka.dry_run {
         if !target::has_collections(arguments) {
             Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
