@@ -19,10 +19,10 @@ pub struct Release {
 }
 
 pub const LATEST: Release = Release {
-    version: "0.3.0",
-    commit: "aa32723",
+    version: "0.4.0",
+    commit: "bd3e794",
 };
-pub const ALL: [Release; 3] = [
+pub const ALL: [Release; 4] = [
     Release {
         version: "0.1.0",
         commit: "8014557",
@@ -30,6 +30,10 @@ pub const ALL: [Release; 3] = [
     Release {
         version: "0.2.0",
         commit: "15550a6",
+    },
+    Release {
+        version: "0.3.0",
+        commit: "aa32723",
     },
     LATEST,
 ];

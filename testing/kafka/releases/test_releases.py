@@ -164,6 +164,12 @@ class Releases(unittest.TestCase):
             green.run("migrate", *step)
             self.exchange(clients, f"a {step[0]}")
 
+    def test_upgrade_and_rollback_with_0_4_0(self) -> None:
+        cluster = self.start_cluster(old := self.released_binary("0.4.0"))
+        clients = self.connect(cluster)
+        self.roll(cluster, clients)
+        self.roll(cluster, clients, old)
+
     def test_upgrade_and_rollback_with_0_3_0(self) -> None:
         cluster = self.start_cluster(old := self.released_binary("0.3.0"))
         clients = self.connect(cluster)

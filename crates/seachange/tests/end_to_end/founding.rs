@@ -10,7 +10,7 @@ use environment::{Environment, real};
 use seachange::cli::connection::{admin_at, health_of, status_of};
 
 use crate::binary::{CommandLine, program};
-use crate::releases::{V0_1_0, V0_2_0, V0_3_0};
+use crate::releases::{V0_1_0, V0_2_0, V0_3_0, V0_4_0};
 use crate::served::{NodeProcess, serve};
 use crate::signed::Certificates;
 use crate::wait::poll;
@@ -200,9 +200,9 @@ async fn member_removed_while_running_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "requires release 0.1.0 and release 0.2.0 and release 0.3.0"]
+#[ignore = "requires release 0.1.0 and release 0.2.0 and release 0.3.0 and release 0.4.0"]
 async fn bootstrapping_node_joins_released_members() {
-    for release in [V0_1_0, V0_2_0, V0_3_0] {
+    for release in [V0_1_0, V0_2_0, V0_3_0, V0_4_0] {
         let old = release.program();
         let mut nodes = ["a", "b", "c"].map(Node::new);
         let (first, join) = (nodes[0].peer.clone(), join_list(&nodes[1..]));

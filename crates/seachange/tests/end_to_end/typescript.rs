@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::binary::{program, run};
-use crate::releases::{V0_1_0, V0_2_0, V0_3_0};
+use crate::releases::{V0_1_0, V0_2_0, V0_3_0, V0_4_0};
 
 const LEDGER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bundled/ledger-typescript");
 
@@ -21,9 +21,10 @@ fn assert_matches_recording(binary: &Path, ledger: &Path) {
 }
 
 #[test]
-#[ignore = "requires release 0.1.0 and release 0.2.0 and release 0.3.0"]
+#[ignore = "requires release 0.1.0 and release 0.2.0 and release 0.3.0 and release 0.4.0"]
 fn typescript_ledger_runs_on_released_binaries() {
-    // These releases cannot parse a manifest with row schemas.
+    assert_matches_recording(&V0_4_0.program(), Path::new(LEDGER));
+    // The earlier releases cannot parse a manifest with row schemas.
     let (ledger, copy) = (Path::new(LEDGER), tempfile::tempdir().unwrap());
     let manifest = fs::read_to_string(ledger.join("manifest.toml")).unwrap();
     let manifest = manifest.replace("schema = \"schemas/tables/accounts.json\"\n", "");

@@ -2,81 +2,18 @@
 
 use std::path::Path;
 
-use client::{Http, Options};
 use kafka::messages::{Fetch, FetchPartition, FetchedPartition, READ_COMMITTED};
 use machine::Digest;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Fixtures, assert_blob_and_tokens, ok, raise, replay};
+use super::recorded::{assert_all_data, assert_responses, get, released_fields};
+use super::{Fixtures, ok, raise, replay};
 use crate::binary::{CommandLine, app, assert_mentions, program};
 use crate::releases::V0_3_0;
 use crate::served::{NodeProcess, json_of};
 use crate::tables::package;
 use crate::wait::until;
-
-impl Fixtures {
-    fn url(&self, directory: &str) -> String {
-        format!("file://{}", self.path(directory))
-    }
-}
-
-/// Returns `found` without the object fields that `released` lacks, because a release may add fields.
-fn released_fields(found: &Value, released: &Value) -> Value {
-    match (found, released) {
-        (Value::Object(_), Value::Object(fields)) => fields
-            .iter()
-            .map(|(name, value)| (name.clone(), released_fields(&found[name], value)))
-            .collect(),
-        (Value::Array(found), Value::Array(released)) if found.len() == released.len() => {
-            let pairs = found.iter().zip(released);
-            pairs
-                .map(|(found, released)| released_fields(found, released))
-                .collect()
-        }
-        _ => found.clone(),
-    }
-}
-
-async fn get(node: &NodeProcess, path: &str) -> Value {
-    let http = Http::new(environment::real::environment(), Options::new([node.http()])).unwrap();
-    http.get_json(path).await.expect(path)
-}
-
-/// Compares the recorded responses whose paths start with `prefix`.
-async fn assert_responses(fixtures: &Fixtures, node: &NodeProcess, prefix: &str) {
-    let mut compared = 0;
-    for recorded in fixtures.read("responses.ndjson").lines().map(json_of) {
-        let path = recorded["path"].as_str().unwrap();
-        if path.starts_with(prefix) {
-            let released = &recorded["response"];
-            assert_eq!(&released_fields(&get(node, path).await, released), released, "{path}");
-            compared += 1;
-        }
-    }
-    assert!(compared > 0, "no recorded path starts with {prefix}");
-}
-
-async fn assert_all_data(fixtures: &Fixtures, node: &NodeProcess) {
-    // A restored node can serve requests before it has registered its own name in place of the provisional one.
-    crate::wait::wait_until(&environment::real::environment(), async || {
-        let admission = get(node, "/v1/admission").await;
-        !admission["names"].as_array().unwrap().contains(&json!("restored"))
-    })
-    .await;
-    assert_responses(fixtures, node, "/").await;
-    for recorded in fixtures.read("outputs.ndjson").lines().map(json_of) {
-        let arguments: Vec<_> = recorded["command"]
-            .as_str()
-            .unwrap()
-            .split(' ')
-            .chain(["--json"])
-            .collect();
-        let found = node.run(&arguments).lines().map(json_of).collect();
-        assert_eq!(released_fields(&found, &recorded["output"]), recorded["output"]);
-    }
-    assert_blob_and_tokens(fixtures, node);
-}
 
 #[tokio::test]
 async fn raise_warns_about_open_move() {
@@ -125,7 +62,9 @@ async fn data_survives_restore_and_raise() {
 
     let node = fixtures.serve("data");
     assert_all_data(&fixtures, &node).await;
-    raise(&node, 4).await;
+    for level in 4..=machine::LEVEL_MAX.0 {
+        raise(&node, level).await;
+    }
     node.stop();
     let node = fixtures.serve("data");
     assert_all_data(&fixtures, &node).await;
@@ -141,7 +80,7 @@ async fn continuous_backup_is_restored() {
     let from = fixtures.url("continuous");
     let verified = json_of(&ok(program(), &["backup", "verify", "--from", &from, "--json"]));
     assert_eq!((&verified["entries"], &verified["problems"]), (&json!(165), &json!([])));
-    let node = fixtures.restore_from(&from);
+    let node = fixtures.restore_from(&from, "digest");
     assert_eq!(get(&node, "/v1/status").await["paused"], true);
     assert_all_data(&fixtures, &node).await;
     node.stop();
@@ -159,7 +98,7 @@ async fn continuous_backup_is_restored() {
 }
 
 /// Starts a node, and reads the four records of the topic `events`, three of which are offloaded.
-async fn assert_offloaded_records(data: &str, flags: &[&str]) {
+pub(super) async fn assert_offloaded_records(data: &str, flags: &[&str]) {
     let node = NodeProcess::start_with(Path::new(data), "a", flags);
     for offset in 0..4 {
         let page = get(&node, &format!("/v1/topics/events/partitions/0/records?from={offset}")).await;
@@ -174,7 +113,10 @@ async fn assert_offloaded_records(data: &str, flags: &[&str]) {
 
 #[tokio::test]
 async fn offloaded_segments_are_read_and_restored() {
-    let fixtures = Fixtures::of_level(3);
+    check_offloaded_segments(&Fixtures::of_level(3)).await;
+}
+
+pub(super) async fn check_offloaded_segments(fixtures: &Fixtures) {
     let key = fixtures.path("age.key");
     for (name, is_encrypted) in [("tiered", false), ("encrypted", true)] {
         let bucket = fixtures.url(&format!("{name}-bucket"));
@@ -200,12 +142,15 @@ async fn offloaded_segments_are_read_and_restored() {
 
 #[tokio::test]
 async fn exported_collections_are_imported() {
-    let fixtures = Fixtures::of_level(3);
+    check_exported_collections(&Fixtures::of_level(3)).await;
+}
+
+pub(super) async fn check_exported_collections(fixtures: &Fixtures) {
     let node = fixtures.serve("empty");
     let export = fixtures.path("documents.ndjson");
     node.run(&["migrate", "start", "--from", &export, "--app", "documents"]);
-    assert_responses(&fixtures, &node, "/v1/collections/").await;
-    assert_responses(&fixtures, &node, "/v1/apps/documents/tables/history").await;
+    assert_responses(fixtures, &node, "/v1/collections/").await;
+    assert_responses(fixtures, &node, "/v1/apps/documents/tables/history").await;
     assert!(node.run(&["get", "documents", "covers", "dune", "--blob", "value"]) == "x".repeat(600_000));
 
     let books = std::fs::read_to_string(fixtures.path("books.ndjson")).unwrap();
@@ -234,10 +179,13 @@ fn assert_released_digest(fixtures: &Fixtures, directory: &str) {
 #[test]
 fn transformed_migration_is_read_and_repeated() {
     let fixtures = Fixtures::of_level(3);
-    let [source, target] = ["origin", "transformed"].map(|directory| {
-        assert_released_digest(&fixtures, directory);
-        fixtures.serve(directory)
-    });
+    assert_released_digest(&fixtures, "origin");
+    assert_released_digest(&fixtures, "transformed");
+    check_transformed_migration(&fixtures);
+}
+
+pub(super) fn check_transformed_migration(fixtures: &Fixtures) {
+    let [source, target] = ["origin", "transformed"].map(|directory| fixtures.serve(directory));
     let mut released = json_of(&std::fs::read_to_string(fixtures.path("migration.json")).unwrap());
     // A restart advances the index of the response.
     released.as_object_mut().unwrap().remove("index");
@@ -283,6 +231,10 @@ async fn fetch_committed(node: &NodeProcess, topic: &str) -> FetchedPartition {
 async fn aborted_and_expired_transactions_are_omitted() {
     let fixtures = Fixtures::of_level(3);
     assert_released_digest(&fixtures, "transactions");
+    check_transactions(&fixtures).await;
+}
+
+pub(super) async fn check_transactions(fixtures: &Fixtures) {
     let node = NodeProcess::start_with(Path::new(&fixtures.path("transactions")), "a", &crate::kafka::PORT);
     // The transaction at offset 4 was open when the release stopped. It has timed out, so this node must abort it.
     let fetched = crate::wait::until_some(&environment::real::environment(), "the abort", async || {
@@ -304,6 +256,10 @@ async fn aborted_and_expired_transactions_are_omitted() {
 fn recorded_callers_reach_the_module() {
     let fixtures = Fixtures::of_level(3);
     assert_released_digest(&fixtures, "callers");
+    check_recorded_callers(&fixtures);
+}
+
+pub(super) fn check_recorded_callers(fixtures: &Fixtures) {
     let [package, recording] = ["whoami", "whoami.recording"].map(|name| fixtures.path(name));
     let compared = json_of(&ok(program(), &["app", "test", &package, &recording, "--json"]));
     let released = json!({"commands": 3, "answers_different": 0});
@@ -326,8 +282,10 @@ fn typescript_module_reproduces_its_recording() {
 #[tokio::test]
 #[ignore = "slow, requires release 0.3.0"]
 async fn release_0_3_0_restores_its_continued_backup() {
-    let old = V0_3_0.program();
-    let fixtures = Fixtures::of_level(3);
+    check_continued_backup(&Fixtures::of_level(3), &V0_3_0.program()).await;
+}
+
+pub(super) async fn check_continued_backup(fixtures: &Fixtures, old: &Path) {
     let [data, restored] = ["data", "by-release"].map(|name| fixtures.path(name));
     let url = fixtures.url("continuous");
     let node = NodeProcess::start_with(Path::new(&data), "a", &["--backup-url", &url]);
@@ -339,7 +297,7 @@ async fn release_0_3_0_restores_its_continued_backup() {
     })
     .await;
     node.stop();
-    assert_eq!(replay(&old, &data), replay(program(), &data));
+    assert_eq!(replay(old, &data), replay(program(), &data));
     let index = status["applied"].to_string();
     let restore = [
         "restore",
@@ -351,14 +309,14 @@ async fn release_0_3_0_restores_its_continued_backup() {
         &index,
         "--json",
     ];
-    assert_eq!(json_of(&ok(&old, &restore))["digest"], status["digest"]);
+    assert_eq!(json_of(&ok(old, &restore))["digest"], status["digest"]);
 }
 
 /// Nodes recognize these modules by their digests. With a different build at the same level, two releases would replace
 /// each other's `documents` module, and a leader would not complete the drops of collections.
 #[test]
 fn built_in_modules_are_frozen() {
-    let documents = "keep the released files for level 3, as apps/documents/level-2 does for level 2";
+    let documents = "keep the released files for levels 3 and 4, as apps/documents/level-2 does for level 2";
     let transform = "raise host::transform::VERSION, and then update this digest";
     for (path, released, remedy) in [
         ("documents/documents.wasm", "e3675a17", documents),
@@ -366,6 +324,10 @@ fn built_in_modules_are_frozen() {
         ("transform/transform.wasm", "8a5cceb7", transform),
     ] {
         let digest = Digest::of(&std::fs::read(app(path)).unwrap());
-        assert_eq!(digest.short(), released, "apps/{path} differs from 0.3.0: {remedy}");
+        assert_eq!(
+            digest.short(),
+            released,
+            "apps/{path} differs from 0.3.0 and 0.4.0: {remedy}"
+        );
     }
 }

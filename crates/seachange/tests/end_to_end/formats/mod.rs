@@ -1,6 +1,8 @@
 //! This version reads the files that each release wrote. `tests/formats/README.md` describes the fixtures.
 
 mod level_3;
+mod level_4;
+mod recorded;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,13 +15,14 @@ use crate::served::{NodeProcess, json_of};
 
 /// The fixtures of one release, with their archives extracted.
 struct Fixtures {
+    level: u16,
     committed: PathBuf,
     unpacked: tempfile::TempDir,
 }
 
 impl Fixtures {
     fn all() -> impl Iterator<Item = Fixtures> {
-        [1, 2, 3].into_iter().map(Fixtures::of_level)
+        [1, 2, 3, 4].into_iter().map(Fixtures::of_level)
     }
 
     fn of_level(level: u16) -> Fixtures {
@@ -32,12 +35,20 @@ impl Fixtures {
                 tar::Archive::new(archive).unpack(unpacked.path()).unwrap();
             }
         }
-        Fixtures { committed, unpacked }
+        Fixtures {
+            level,
+            committed,
+            unpacked,
+        }
     }
 
     /// Returns the path of an extracted file or directory.
     fn path(&self, name: &str) -> String {
         self.unpacked.path().join(name).display().to_string()
+    }
+
+    fn url(&self, directory: &str) -> String {
+        format!("file://{}", self.path(directory))
     }
 
     fn file(&self, name: &str) -> String {
@@ -53,14 +64,16 @@ impl Fixtures {
     }
 
     fn restore(&self) -> NodeProcess {
-        self.restore_from(&self.path("backup"))
+        // From level 4, `data` has an entry that the backup lacks.
+        let digest = if self.level < 4 { "digest" } else { "backup-digest" };
+        self.restore_from(&self.path("backup"), digest)
     }
 
-    /// Restores a backup of `data` with its tokens, checks its digest, and starts the node.
-    fn restore_from(&self, backup: &str) -> NodeProcess {
+    /// Restores a backup of `data` with its tokens, compares its digest with the file `digest`, and starts the node.
+    fn restore_from(&self, backup: &str, digest: &str) -> NodeProcess {
         let data = self.path("from-backup");
         let restore = ["restore", "--from", backup, "--data", &data, "--keep-tokens", "--json"];
-        assert_eq!(json_of(&ok(program(), &restore))["digest"], self.read("digest"));
+        assert_eq!(json_of(&ok(program(), &restore))["digest"], self.read(digest));
         self.serve("from-backup")
     }
 }
@@ -202,7 +215,7 @@ async fn level_2_data_survives_restore_and_raise() {
 
 #[test]
 fn released_logs_replay_to_their_digests() {
-    for (level, directories) in [(2, 6), (3, 8)] {
+    for (level, directories) in [(2, 6), (3, 8), (4, 15)] {
         let fixtures = Fixtures::of_level(level);
         let digests = fixtures.read("other-digests");
         assert_eq!(digests.lines().count(), directories);
@@ -228,7 +241,7 @@ fn release_0_2_0_replays_what_this_version_appends() {
 
 #[test]
 fn released_exports_are_imported() {
-    for fixtures in [2, 3].map(Fixtures::of_level) {
+    for fixtures in [2, 3, 4].map(Fixtures::of_level) {
         let export = fixtures.file("ledger.ndjson");
         let node = fixtures.serve("empty");
         node.run(&["app", "install", &app("ledger-1").display().to_string()]);

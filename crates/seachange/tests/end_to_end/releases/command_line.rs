@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Release, V0_1_0, V0_2_0, V0_3_0, ok};
+use super::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, ok};
 use crate::binary::{app, program, start_cluster};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,6 +21,12 @@ async fn command_lines_interoperate_with_0_2_0() {
 #[ignore = "requires release 0.3.0"]
 async fn command_lines_interoperate_with_0_3_0() {
     check(V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
+async fn command_lines_interoperate_with_0_4_0() {
+    check(V0_4_0).await;
 }
 
 async fn check(release: Release) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{V0_1_0, V0_2_0, V0_3_0, assert_converged, install, ok, open_account, replace};
+use super::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, assert_converged, install, ok, open_account, replace};
 use crate::binary::{CommandLine, app, program, run, start_cluster};
 use crate::served::{json_of, serve};
 use crate::wait::until;
@@ -70,23 +70,37 @@ async fn level_rises_from_1_to_3() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow, requires release 0.3.0"]
+#[ignore = "requires release 0.3.0"]
 async fn level_rises_from_3_to_4() {
-    let old = V0_3_0.program();
+    check_raise(V0_3_0, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.4.0"]
+async fn level_rises_from_4_to_5() {
+    check_raise(V0_4_0, 4).await;
+}
+
+/// Upgrades a cluster of `release`, whose highest level is `level`, and raises the level once.
+async fn check_raise(release: Release, level: u16) {
+    let old = release.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
     open_account(&old, &cluster, "ada");
     for node in 0..3 {
         if node > 0 {
-            assert_raise_is_blocked(&cluster, &environment, 3).await;
+            assert_raise_is_blocked(&cluster, &environment, level).await;
         }
         replace(&mut cluster, node, program()).await;
     }
     assert_hold_survives_rollback(&mut cluster, &environment, &old).await;
-    assert_eq!(json_of(&ok(&old, &cluster, &["level", "raise", "--json"]))["level"], 4);
+    assert_eq!(
+        json_of(&ok(&old, &cluster, &["level", "raise", "--json"]))["level"],
+        level + 1
+    );
     open_account(&old, &cluster, "bob");
-    assert_locked_out(&mut cluster, &old, 3).await;
+    assert_locked_out(&mut cluster, &old, level).await;
     let total = json_of(&ok(&old, &cluster, &["query", "ledger", "total"]));
     assert_eq!(total["balance"], 2000);
     cluster.stop().await;

@@ -26,6 +26,7 @@ pub struct Release(&'static str);
 pub const V0_1_0: Release = Release("8014557");
 pub const V0_2_0: Release = Release("15550a6");
 pub const V0_3_0: Release = Release("aa32723");
+pub const V0_4_0: Release = Release("bd3e794");
 
 impl Release {
     /// Returns the path of the binary, and panics if it is missing. Mark the calling test with

@@ -9,7 +9,7 @@ use futures::future::LocalBoxFuture;
 use machine::{Feature, LEVEL_MAX, Level};
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{Release, V0_2_0, V0_3_0, install, ok, open_account};
+use super::{Release, V0_2_0, V0_3_0, V0_4_0, install, ok, open_account};
 use crate::binary::{CommandLine, app, program, start_cluster};
 use crate::calls::Receiver;
 use crate::served::json_of;
@@ -567,9 +567,15 @@ async fn command_line_of_0_2_0_works_with_new_features() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow, requires release 0.3.0"]
+#[ignore = "requires release 0.3.0"]
 async fn command_line_of_0_3_0_works_with_new_features() {
     check(V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.4.0"]
+async fn command_line_of_0_4_0_works_with_new_features() {
+    check(V0_4_0).await;
 }
 
 async fn check(release: Release) {

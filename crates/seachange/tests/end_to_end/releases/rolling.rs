@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{Release, V0_1_0, V0_2_0, V0_3_0, assert_converged, install, ok, open_account, replace};
+use super::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, assert_converged, install, ok, open_account, replace};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
 use crate::signed::{AuthenticatedCli, Certificates};
@@ -28,9 +28,15 @@ async fn upgrade_from_0_2_0_loses_no_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow, requires release 0.3.0"]
+#[ignore = "requires release 0.3.0"]
 async fn upgrade_from_0_3_0_loses_no_command() {
     upgrade_under_load(V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.4.0"]
+async fn upgrade_from_0_4_0_loses_no_command() {
+    upgrade_under_load(V0_4_0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,6 +55,12 @@ async fn rollback_to_0_2_0_keeps_all_data() {
 #[ignore = "requires release 0.3.0"]
 async fn rollback_to_0_3_0_keeps_all_data() {
     upgrade_and_roll_back(V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
+async fn rollback_to_0_4_0_keeps_all_data() {
+    upgrade_and_roll_back(V0_4_0).await;
 }
 
 async fn upgrade_under_load(release: Release) {

@@ -6,7 +6,7 @@ use client::wire::TakeoverFindingStatus;
 use client::{Admin, Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
-use super::{V0_2_0, V0_3_0, install, ok, open_account, replace};
+use super::{V0_2_0, V0_3_0, V0_4_0, install, ok, open_account, replace};
 use crate::binary::{CommandLine, assert_mentions, program, start_cluster};
 use crate::load::Load;
 use crate::switch::verification::{dry_run, findings};
@@ -46,15 +46,27 @@ async fn takeover_from_0_2_0_and_revert_lose_no_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow, requires release 0.3.0"]
+#[ignore = "requires release 0.3.0"]
 async fn takeover_from_0_3_0_is_verified() {
     check_verified_takeover(&V0_3_0.program(), program()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow, requires release 0.3.0"]
+#[ignore = "slow, requires release 0.4.0"]
+async fn takeover_from_0_4_0_is_verified() {
+    check_verified_takeover(&V0_4_0.program(), program()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.3.0"]
 async fn takeover_by_0_3_0_is_verified() {
     check_verified_takeover(program(), &V0_3_0.program()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.4.0"]
+async fn takeover_by_0_4_0_is_verified() {
+    check_verified_takeover(program(), &V0_4_0.program()).await;
 }
 
 /// Returns the command that starts to follow an application. The target may first have to compile a built-in module,
