@@ -9,9 +9,17 @@ import { MemoryHost } from "seachange-sdk/testing";
 import { generateFiles } from "../src/build/manifest.js";
 import { buildModule } from "../src/build/snapshot.js";
 import * as library from "./releases/0.3.0/app.js";
+import * as hotel from "./releases/0.4.0/app.js";
 
 const project = import.meta.dirname;
 const entry = "releases/0.3.0/app.ts";
+const hotelEntry = "releases/0.4.0/app.ts";
+
+/** Returns a file that the release of `level` built from its application. */
+function released(level: number, name: string): string {
+  const archive = join(project, `../../../crates/seachange/tests/formats/${level}/typescript.tar.zst`);
+  return execFileSync("tar", ["--zstd", "-xOf", archive, `typescript/${name}`], { encoding: "utf8" });
+}
 
 test("application for 0.3.0 still works", () => {
   const host = new MemoryHost({ project, entry });
@@ -37,11 +45,31 @@ test("application for 0.3.0 still works", () => {
 
 // A different schema would make the application's next upgrade fail with schema_changed.
 test("application for 0.3.0 keeps its manifest", () => {
-  const archive = join(project, "../../../crates/seachange/tests/formats/3/typescript.tar.zst");
   const generated = generateFiles(buildModule(project, entry).description);
   for (const name of ["manifest.toml", "client-schemas.json"]) {
-    const released = execFileSync("tar", ["--zstd", "-xOf", archive, `typescript/${name}`], { encoding: "utf8" });
     // Release 0.3.0 did not write row schemas.
-    assert.equal(generated.get(name)?.replace('schema = "schemas/tables/loans.json"\n', ""), released);
+    assert.equal(generated.get(name)?.replace('schema = "schemas/tables/loans.json"\n', ""), released(3, name));
+  }
+});
+
+test("application for 0.4.0 still works", () => {
+  const host = new MemoryHost({ project, entry: hotelEntry });
+  host.put(hotel.guests, "bea", { called: "bea" });
+  host.migrate(hotel.guests, 1, 3);
+  assert.deepEqual(host.get(hotel.guests, "bea"), { name: "bea", visits: 0 });
+
+  const atMs = Date.UTC(2099, 11, 31, 20);
+  for (const form of ["name=Ada+L", "name=Cy"]) assert.equal(host.apply(hotel.arrive, { form, atMs }), "Jan 1, 2100");
+  assert.equal(host.apply(hotel.celebrate, 10), 3);
+  assert.deepEqual(host.get(hotel.guests, "Ada L"), { name: "Ada L", visits: 11 });
+  assert.deepEqual(host.query(hotel.names, ""), ["Ada L", "bea", "Cy"]);
+  assert.equal(host.apply(hotel.draw, 1), 0);
+});
+
+test("application for 0.4.0 keeps its manifest and schemas", () => {
+  const generated = generateFiles(buildModule(project, hotelEntry).description);
+  const schemas = ["guests", "rooms", "beds"].map((table) => `schemas/tables/${table}.json`);
+  for (const name of ["manifest.toml", "client-schemas.json", ...schemas]) {
+    assert.equal(generated.get(name), released(4, name), name);
   }
 });

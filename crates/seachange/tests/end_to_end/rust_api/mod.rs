@@ -6,6 +6,7 @@ mod release_0_1_0;
 mod release_0_2_0;
 mod release_0_2_0_modules;
 mod release_0_3_0;
+mod release_0_4_0;
 
 #[test]
 fn program_for_0_1_0_still_works() {
@@ -25,4 +26,9 @@ fn modules_of_0_2_0_still_work() {
 #[test]
 fn program_for_0_3_0_still_works() {
     release_0_3_0::main().unwrap();
+}
+
+#[test]
+fn program_for_0_4_0_still_works() {
+    release_0_4_0::main().unwrap();
 }
