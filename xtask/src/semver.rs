@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
+use serde_json::Value;
 
 use crate::peers::{cargo, run_checked};
 use crate::prerequisites::skip;
@@ -63,7 +64,7 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     for library in libraries {
         eprintln!("semver: {library}");
         let released = describe(root, baseline.cargo(), &baseline.directory, library)?;
-        let current = describe(root, cargo(root), root, library)?;
+        let current = describe_current(root, library)?;
         let mut check = Command::new(TOOL);
         check.args(["semver-checks", "--release-type", "minor"]);
         check.arg("--baseline-rustdoc").arg(released);
@@ -86,6 +87,29 @@ fn hide_unsupported(source: &str, supported: &[&str]) -> String {
     source.lines().map(mark).collect()
 }
 
+/// Writes rustdoc's JSON for a library of the working tree, and returns its path.
+///
+/// The tool does not follow re-exports into other crates. The types that release 0.4.0 defined in `seachange` are now at
+/// the root of `server`, so that crate is compared under the released name.
+fn describe_current(root: &Path, library: &str) -> anyhow::Result<PathBuf> {
+    if library != "seachange" {
+        return describe(root, cargo(root), root, library);
+    }
+    let path = describe(root, cargo(root), root, "server")?;
+    let mut description = serde_json::from_slice(&fs::read(&path)?)?;
+    rename_crate(&mut description, library).context("rustdoc's JSON has no root module")?;
+    let renamed = path.with_extension("renamed.json");
+    fs::write(&renamed, description.to_string())?;
+    Ok(renamed)
+}
+
+/// Changes the name of the root module, with which the tool begins every importable path.
+fn rename_crate(description: &mut Value, name: &str) -> Option<()> {
+    let root = description.get("root")?.as_u64()?;
+    *description.pointer_mut(&format!("/index/{root}/name"))? = name.into();
+    Some(())
+}
+
 /// Writes rustdoc's JSON for a library and returns its path.
 ///
 /// cargo-semver-checks could do this itself, but it would ignore `Cargo.lock` and compile every dependency twice for
@@ -101,6 +125,15 @@ fn describe(root: &Path, mut cargo: Command, workspace: &Path, library: &str) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_root_module_is_renamed() {
+        let described = |name| serde_json::json!({"root": 7, "index": {"1": {"name": "server"}, "7": {"name": name}}});
+        let mut description = described("server");
+        assert_eq!(rename_crate(&mut description, "seachange"), Some(()));
+        assert_eq!(description, described("seachange"));
+        assert_eq!(rename_crate(&mut serde_json::json!({"root": 7}), "seachange"), None);
+    }
 
     #[test]
     fn only_unsupported_exports_are_hidden() {
