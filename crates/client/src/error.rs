@@ -1,3 +1,4 @@
+use crate::compat;
 use crate::wire::{Code, Problem};
 
 /// The error of a client request.
@@ -49,15 +50,9 @@ impl Error {
     pub fn response_code(&self) -> Option<Code> {
         match self {
             Error::Problem(problem) => Some(problem.code),
-            Error::Unavailable(cause) => Code::from_name(cause.strip_suffix(')')?.rsplit_once(" (")?.1),
+            Error::Unavailable(cause) => compat::response_code(cause),
             Error::OutcomeUnknown(_) | Error::Unreadable { .. } | Error::Invalid(_) => None,
         }
-    }
-
-    /// Appends a response's code to its message, for [`Error::response_code`]. The released variant
-    /// [`Error::Unavailable`] cannot gain a field for it.
-    pub(crate) fn describe_response(code: Code, detail: &str) -> String {
-        format!("{detail} ({code})")
     }
 
     /// Returns whether the request may have taken effect despite the error.
@@ -69,8 +64,7 @@ impl Error {
     /// Returns whether a read has reached events whose loss an operator accepted in a restore.
     #[must_use]
     pub fn is_events_lost(&self) -> bool {
-        // The released `Problem` cannot gain a field for the reason.
-        self.code() == Code::EventsTrimmed && self.to_string().contains("were lost")
+        self.code() == Code::EventsTrimmed && compat::reports_lost_events(&self.to_string())
     }
 
     /// Converts the error to a problem, for forwarding to another client.

@@ -13,6 +13,7 @@
 mod addresses;
 mod admin;
 mod client;
+mod compat;
 mod connect_timeouts;
 #[cfg(feature = "tls")]
 mod connector;

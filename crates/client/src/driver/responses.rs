@@ -111,7 +111,7 @@ impl Driver {
             let (index, outcome) = (0, Outcome::SessionExpired);
             return self.handle_expired_session(ticket, Reply { index, outcome }, now);
         }
-        self.last_error = Error::describe_response(error.code, &error.detail);
+        self.last_error = crate::compat::describe_response(error.code, &error.detail);
         if error.code == Code::Unauthenticated && self.abandon_if_outdated(id, now) {
             return self.make_ready(ticket);
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Observations;
 use super::format::{duration, grouped, time, timer_count};
 use super::thresholds::{CLOCK_SKEW_MS_MAX, ELECTIONS_MAX, LAG_ENTRIES_MAX, TIMER_LAG_MS_MAX};
+use crate::compat;
 use crate::wire::{ChangeRecord, ClusterOverview, HealthCode, HealthFinding, MemberHealth, MemberMetrics, Readiness};
 
 /// The number of seconds that it takes to eliminate each second by which log time is ahead of the clocks. During that
@@ -32,7 +33,7 @@ pub(super) fn problems(
     for (position, (member, (record, observed))) in overview.members.iter().zip(observed).enumerate() {
         // A cluster-wide problem is reported once, and not again as the reason why each member is not ready.
         let lacks_only_leader = |readiness| lacks_only_leader(readiness, record.drained);
-        let repeats = |reason: &String| reported.keys().any(|problem| reason.starts_with(*problem));
+        let repeats = |reason: &String| reported.keys().any(|problem| compat::is_caused_by(reason, problem));
         let is_explained = member.not_ready.as_ref().is_some_and(repeats)
             || (overview.leader.is_none() && observed.readiness.as_ref().is_some_and(lacks_only_leader));
         let metrics = metrics.get(position);

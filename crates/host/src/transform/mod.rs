@@ -5,6 +5,8 @@
 //! document, refusal or trap. If the library ran natively, deep recursion would crash the process, and a program could
 //! run forever.
 
+mod compat;
+
 use std::sync::LazyLock;
 
 use machine::{
@@ -12,6 +14,7 @@ use machine::{
     Version,
 };
 
+use self::compat::reason;
 use crate::{Registry, meter};
 
 /// A description of each program in a contract, with the result of compiling it.
@@ -79,18 +82,6 @@ pub fn compile_with_builtin(contract: &Contract) -> Compiled {
             let untried = || Err(TransformError::Stop(Stop::Park(error.to_string())));
             contract.programs().map(|(what, _)| (what, untried())).collect()
         }
-    }
-}
-
-/// Extracts the compile error from a refusal, which is a JSON object.
-fn reason(refusal: String) -> String {
-    let object = json::parse(&refusal).unwrap_or_default();
-    match object["reason"].as_str() {
-        Some(reason) => reason
-            .strip_prefix("the program cannot be compiled: ")
-            .unwrap_or(reason)
-            .to_owned(),
-        None => refusal,
     }
 }
 

@@ -37,8 +37,7 @@ pub fn explain(error: client::Error) -> CliError {
         (Exit::Unreachable, _) if error.response_code().is_some() => {
             "A node responded, but cannot serve the request now. Check the cluster with `seachange status`."
         }
-        // No node responded, so this is the local TLS library's description of the handshake.
-        (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
+        (Exit::Unreachable, _) if super::compat::is_certificate_failure(&error) => {
             "Check --ca and --certificate. `seachange cert show FILE` shows the contents of a certificate file."
         }
         (Exit::Unreachable, _) => "Start a node (seachange serve), or specify the address of a running node with --at.",
