@@ -8,7 +8,6 @@ use tracing::{info, warn};
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::storage::applier_message::Depth;
-use crate::storage::error::STOPPING;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::snapshots::StorageProblem;
 
@@ -39,7 +38,7 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
 
                 info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }
-            Err(StorageProblem::Failed(reason)) if reason == STOPPING && watch.is_stopping() => return,
+            Err(StorageProblem::Stopping) if watch.is_stopping() => return,
             Err(error) => {
                 retry_after = RETRY_INTERVAL;
                 warn!(%error, "integrity check of the data on disk failed");

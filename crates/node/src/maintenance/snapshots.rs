@@ -16,7 +16,7 @@ use crate::background::StateWatch;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
 use crate::raft::Group;
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::error::{STOPPING, StorageError};
+use crate::storage::error::StorageError;
 use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 
 /// The size of the entries in one round from which the node is busy, and the time without such a round after which it is quiet.
@@ -83,7 +83,7 @@ pub async fn run(
                 backoff = Backoff::default();
                 purger.announce(snapshot).await;
             }
-            Err(error) if error.to_string() == STOPPING && watch.is_stopping() => return,
+            Err(error) if error.is_stopping() && watch.is_stopping() => return,
             Err(error) => {
                 warn!(
                     error = error.to_string(),

@@ -22,7 +22,7 @@ impl machine::Disks for Handle {
         Box::pin(async move {
             let scanned = self.maintenance.scan().await.map_err(|problem| match problem {
                 StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
-                StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
+                StorageProblem::Stopping | StorageProblem::Failed(_) => ReadError::Unavailable(problem.to_string()),
             })?;
             self.compare().await;
             Ok(scanned)

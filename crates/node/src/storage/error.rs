@@ -7,9 +7,6 @@ use machine::{Index, ReadError, StateError};
 
 use super::snapshots::StorageProblem;
 
-/// The message of an operation that failed because the node is stopping.
-pub const STOPPING: &str = "the node is stopping";
-
 /// A failure to read or write the log, the state, a stream or a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -35,7 +32,7 @@ pub enum StorageError {
     UnknownStream { index: Index, stream: String },
     #[error("the log has stopped")]
     LogStopped,
-    #[error("{STOPPING}")]
+    #[error("the node is stopping")]
     Stopping,
     /// The worker thread panicked with this message.
     #[error("{0}")]
@@ -51,6 +48,14 @@ impl StorageError {
             StorageError::Streams(Damaged { .. } | Format(_) | Short { .. })
                 | StorageError::Backend(store::state::Error::Damaged { .. })
                 | StorageError::State(_)
+        )
+    }
+
+    /// Returns whether the operation failed because the node is stopping.
+    pub(crate) fn is_stopping(&self) -> bool {
+        matches!(
+            self,
+            StorageError::Stopping | StorageError::Applier(StorageProblem::Stopping)
         )
     }
 

@@ -16,7 +16,7 @@ use store::state::{Backend, Usage};
 use tracing::{info, warn};
 
 use super::applier_message::{ApplierMessage, Depth, RowsAsOf};
-use super::error::{STOPPING, StorageError};
+use super::error::StorageError;
 use super::history::{self, TermHistory};
 use super::repair::{INCOMING, RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
@@ -415,7 +415,13 @@ impl Maintenance {
                 error = error.to_string(),
                 "the newest snapshot is damaged: creating a new one"
             );
-            let failed = |error: StorageError| StorageProblem::Failed(error.to_string());
+            let failed = |error: StorageError| {
+                if error.is_stopping() {
+                    StorageProblem::Stopping
+                } else {
+                    StorageProblem::Failed(error.to_string())
+                }
+            };
             self.create().await.map_err(failed)?;
             self.check_snapshots(&mut scanned.repairs).await.map_err(failed)?;
             self.0.lacks_copied_files.store(false, Ordering::Relaxed);
@@ -429,15 +435,17 @@ impl Maintenance {
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, StorageProblem>>) -> ApplierMessage,
     ) -> Result<T, StorageProblem> {
-        let stopping = || StorageProblem::Failed(STOPPING.to_owned());
         let (done, wait) = oneshot::channel();
-        self.0.applier.send(request(done)).map_err(|_| stopping())?;
+        self.0
+            .applier
+            .send(request(done))
+            .map_err(|_| StorageProblem::Stopping)?;
         wait.await
-            .map_err(|_| stopping())?
+            .map_err(|_| StorageProblem::Stopping)?
             .inspect_err(|problem| match problem {
                 StorageProblem::Damaged(reason) => self.0.lifecycle.damaged(reason),
                 StorageProblem::LogDamaged(reason) => self.0.lifecycle.log_damaged(self.0.node, reason),
-                StorageProblem::Failed(_) => {}
+                StorageProblem::Stopping | StorageProblem::Failed(_) => {}
             })
     }
 

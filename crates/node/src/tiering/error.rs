@@ -47,7 +47,9 @@ impl From<store::streams::Error> for Error {
         use crate::storage::snapshots::StorageProblem;
         match StorageProblem::from(error) {
             StorageProblem::Damaged(reason) => Error::LocalDamage(reason),
-            StorageProblem::LogDamaged(reason) | StorageProblem::Failed(reason) => Error::Failed(reason),
+            other @ (StorageProblem::LogDamaged(_) | StorageProblem::Stopping | StorageProblem::Failed(_)) => {
+                Error::Failed(other.to_string())
+            }
         }
     }
 }

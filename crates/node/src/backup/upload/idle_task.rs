@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Uploader;
+use super::progress::Task;
 use crate::backup::notes::Note;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -23,6 +24,6 @@ pub(super) async fn run(uploader: Uploader) {
                 .put_note(&Note::Idle.key(coverage.history), &(index, now))
                 .await;
         }
-        progress.record("record that the cluster is idle", &result);
+        progress.record(Task::RecordIdle, &result);
     }
 }

@@ -7,6 +7,7 @@ use environment::objects::ObjectError;
 use machine::Index;
 
 use super::coverage::Coverage;
+use super::progress::Task;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
@@ -23,14 +24,14 @@ pub(super) async fn run(uploader: Uploader) {
         let Some(coverage) = progress.own_coverage() else {
             // A node checks as soon as it becomes the uploader.
             due_at = None;
-            progress.record("check the backup", &Ok(()));
+            progress.record(Task::Check, &Ok(()));
             continue;
         };
         if coverage.lacks_snapshot() || due_at.is_some_and(|at| watch.now() < at) {
             continue;
         }
         let result = uploader.check_integrity(&coverage).await;
-        progress.record("check the backup", &result);
+        progress.record(Task::Check, &result);
         due_at = Some(watch.now() + result.map_or(RETRY_INTERVAL, |()| CHECK_INTERVAL));
     }
 }

@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use super::coverage::Coverage;
 use super::loss_task::DestinationRecord;
+use super::progress::Task;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::{Error, History, Page};
 use crate::limits::SKIPPED_TERMS;
@@ -50,7 +51,7 @@ pub(super) async fn run(uploader: Uploader) {
         if task.is_current(&summary) {
             let result = task.round(&summary).await;
             progress.lock().has_conflict = matches!(result, Err(Error::Conflict(_)));
-            progress.record("upload the log", &result);
+            progress.record(Task::UploadLog, &result);
             if result.is_err() {
                 // A failed write may have taken effect.
                 task.listed_at = None;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use machine::{Index, Term, TimeMs};
 use tracing::warn;
 
+use super::progress::Task;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::notes::Note;
 use crate::backup::scrub::RETRY_DELAY;
@@ -15,7 +16,6 @@ use crate::backup::{Epoch, Error, History};
 pub const DESTINATION_FILE: &str = "backup-destination";
 const FILE_BYTES_MAX: usize = 64 << 10;
 const INTERVAL: Duration = Duration::from_secs(600);
-const TASK: &str = "check for losses";
 
 /// The contents of [`DESTINATION_FILE`].
 #[derive(Default, PartialEq, Eq)]
@@ -32,14 +32,14 @@ pub(super) async fn run(uploader: Uploader) {
         let Some(coverage) = progress.own_coverage() else {
             due_at = None;
             progress.lock().losses.clear();
-            progress.record(TASK, &Ok(()));
+            progress.record(Task::CheckLosses, &Ok(()));
 
             continue;
         };
         let is_due = std::mem::take(&mut progress.lock().is_loss_check_due) || due_at <= Some(watch.now());
         if is_due || request.is_some() {
             let result = uploader.check_losses(coverage.history, request.is_some()).await;
-            progress.record(TASK, &result);
+            progress.record(Task::CheckLosses, &result);
             due_at = result.is_ok().then(|| watch.now() + INTERVAL);
             match result {
                 Ok(()) => progress.accept_job.finish(request),

@@ -33,6 +33,37 @@ pub struct BackupProgress {
     pub(super) deletions: environment::channel::Mutex<()>,
 }
 
+/// A backup task whose failures are reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Task {
+    UploadLog,
+    UploadSnapshot,
+    RecordIdle,
+    Check,
+    CheckLosses,
+    Scrub,
+    DeleteExpired,
+}
+
+impl Task {
+    /// Returns the words that follow "cannot" in the task's error.
+    fn action(self) -> &'static str {
+        match self {
+            Task::UploadLog => "upload the log",
+            Task::UploadSnapshot => "upload a snapshot",
+            Task::RecordIdle => "record that the cluster is idle",
+            Task::Check => "check the backup",
+            Task::CheckLosses => "check for losses",
+            Task::Scrub => "scrub the backup",
+            Task::DeleteExpired => "delete expired objects",
+        }
+    }
+
+    fn is_upload(self) -> bool {
+        matches!(self, Task::UploadLog | Task::UploadSnapshot)
+    }
+}
+
 /// The result of the scrub's last round.
 #[derive(Default)]
 pub(super) struct Findings {
@@ -66,7 +97,7 @@ pub(super) struct State {
     pub upload: Option<(u64, u64)>,
     failures: u64,
     /// The start of each task's consecutive failures, and the last of them.
-    errors: BTreeMap<&'static str, (Instant, String)>,
+    errors: BTreeMap<Task, (Instant, String)>,
     /// `None` until this node has listed the whole backup as its uploader.
     pub findings: Option<Findings>,
     /// The unreadable objects that other tasks have met since the scrub's last round, as in `Scrub::bad`.
@@ -158,20 +189,21 @@ impl BackupProgress {
     }
 
     /// Records the result of an attempt to perform `task`, and logs the first failure and the next success.
-    pub(super) fn record(&self, task: &'static str, result: &Result<(), Error>) {
+    pub(super) fn record(&self, task: Task, result: &Result<(), Error>) {
+        let action = task.action();
         let mut state = self.lock();
         match result {
-            Ok(()) if state.errors.remove(task).is_some() => info!(task, "the backup is working again"),
+            Ok(()) if state.errors.remove(&task).is_some() => info!(task = action, "the backup is working again"),
             Ok(()) => {}
             Err(error) => {
                 state.failures += 1;
-                let since = state.errors.get(task).map_or(self.clock.now(), |(since, _)| *since);
+                let since = state.errors.get(&task).map_or(self.clock.now(), |(since, _)| *since);
                 if state
                     .errors
-                    .insert(task, (since, format!("cannot {task}: {error}")))
+                    .insert(task, (since, format!("cannot {action}: {error}")))
                     .is_none()
                 {
-                    warn!(destination = self.destination, %error, "backup: cannot {task}; retrying");
+                    warn!(destination = self.destination, %error, "backup: cannot {action}; retrying");
                 }
             }
         }
@@ -230,7 +262,7 @@ impl BackupProgress {
             let state = self.lock();
             let is_behind = |coverage: Coverage| coverage.tail < Some(applied) || coverage.lacks_snapshot();
             state.is_uploader
-                && !state.errors.keys().any(|task| task.starts_with("upload"))
+                && !state.errors.keys().any(|task| task.is_upload())
                 && state.coverage.is_some_and(is_behind)
         };
         while is_pending() && environment.clock.now() < deadline {

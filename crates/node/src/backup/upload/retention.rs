@@ -10,6 +10,7 @@ use machine::{Index, TimeMs};
 use tracing::info;
 
 use super::Uploader;
+use super::progress::Task;
 use crate::backup::contents::Object;
 use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
@@ -48,7 +49,7 @@ pub(super) async fn run(uploader: Uploader) {
             }
             Some(_) | None => Ok(()),
         };
-        uploader.progress.record("delete expired objects", &result);
+        uploader.progress.record(Task::DeleteExpired, &result);
     }
 }
 

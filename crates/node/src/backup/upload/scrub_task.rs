@@ -7,15 +7,13 @@ use futures::future::join_all;
 use tracing::warn;
 
 use super::coverage::Coverage;
-use super::progress::Findings;
+use super::progress::{Findings, Task};
 use super::survey::Survey;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::contents::Object;
 use crate::backup::notes::Note;
 use crate::backup::scrub::{RETRY_DELAY, ROUND_TIME_MAX, Scrub, backoff, round_interval};
 use crate::backup::{Error, History, Inventory};
-
-const TASK: &str = "scrub the backup";
 
 /// The state of the task while this node uploads.
 struct Scrubber {
@@ -32,7 +30,7 @@ pub(super) async fn run(uploader: Uploader) {
     while watch.pause(UPLOAD_INTERVAL / 4).await {
         let Some(coverage) = progress.own_coverage() else {
             (scrubber, due_at, progress.lock().findings) = (None, None, None);
-            progress.record(TASK, &Ok(()));
+            progress.record(Task::Scrub, &Ok(()));
             continue;
         };
         if coverage.restorable.is_none() {
@@ -44,7 +42,7 @@ pub(super) async fn run(uploader: Uploader) {
             let result = uploader.scrub_round(&mut scrubber).await;
             delay = if result.is_ok() { Duration::ZERO } else { backoff(delay) };
             due_at = Some(watch.now() + *result.as_ref().unwrap_or(&delay));
-            progress.record(TASK, &result.map(drop));
+            progress.record(Task::Scrub, &result.map(drop));
             if !delay.is_zero() {
                 watch.environment.sleep(RETRY_DELAY).await;
             }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::coverage::Coverage;
+use super::progress::Task;
 use super::snapshot_upload::{Attempts, POLL_INTERVAL};
 use super::{UPLOAD_INTERVAL, Uploader};
 
@@ -20,7 +21,7 @@ pub(super) async fn run(uploader: Uploader) {
             |it: &Coverage| it.tail.is_some() && (request.is_some() || uploader.is_snapshot_due(it, last_bytes));
         let Some(coverage) = progress.own_coverage().filter(is_due) else {
             (delay, attempts, progress.lock().snapshot_deadline) = (POLL_INTERVAL, None, None);
-            progress.record("upload a snapshot", &Ok(()));
+            progress.record(Task::UploadSnapshot, &Ok(()));
             continue;
         };
         let time_left = uploader.time_left(&coverage);
@@ -47,7 +48,7 @@ pub(super) async fn run(uploader: Uploader) {
         if result.is_err() && time_left == Some(Duration::ZERO) {
             progress.lock().snapshot_deadline = Some(watch.now());
         }
-        progress.record("upload a snapshot", &result.map(drop));
+        progress.record(Task::UploadSnapshot, &result.map(drop));
     }
 }
 

@@ -13,6 +13,7 @@ use store::streams;
 use tracing::info;
 
 use super::coverage::Coverage;
+use super::progress::Task;
 use super::reuse::Reusable;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::names::SegmentName;
@@ -117,7 +118,7 @@ impl Uploader {
             match self.complete(history, name, &parts, &snapshots).await {
                 Ok(is_complete) => return Ok(is_complete.then_some(unshared_bytes)),
                 Err(error) if error.is_transient() && self.watch.now() < deadline => {
-                    self.progress.record("upload a snapshot", &Err(error))
+                    self.progress.record(Task::UploadSnapshot, &Err(error))
                 }
                 Err(error) => {
                     attempts.checked.clear();

@@ -300,8 +300,8 @@ fn run_applier(
             match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {
                 Ok(()) => lifecycle.broken(reason),
                 // A temporary failure, such as the open file limit, is no reason to discard the data.
-                Err(StorageProblem::Failed(detail)) => {
-                    lifecycle.broken(format!("{reason}; reading its rows also failed: {detail}"))
+                Err(problem @ (StorageProblem::Stopping | StorageProblem::Failed(_))) => {
+                    lifecycle.broken(format!("{reason}; reading its rows also failed: {problem}"))
                 }
                 Err(StorageProblem::Damaged(detail) | StorageProblem::LogDamaged(detail)) => lifecycle.damaged(&detail),
             }

@@ -424,6 +424,8 @@ fn first_snapshot(
     match snapshot_store.create(&plan, &*backend.view()) {
         Ok(_) => Ok(()),
         Err(StorageProblem::Damaged(reason)) => Err(OpenError::Damaged(reason)),
-        Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Failed(_))) => Err(other(error)),
+        Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Stopping | StorageProblem::Failed(_))) => {
+            Err(other(error))
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! The node's lifecycle: its persistent local metadata, and how it stops or restarts when it cannot continue.
 
+mod compat;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,8 +18,6 @@ use crate::limits::DISK_START_BYTES_MIN;
 
 /// The name of the file that describes a conflict with the cluster's history. While it exists, the node changes no data.
 pub const CONFLICT_FILE: &str = "conflict";
-/// The start of the reason of a full rebuild that no operator has ordered. The released metadata has no field for that.
-const AUTOMATIC: &str = "log damage: ";
 
 /// The reason that a rebuild could not be requested.
 #[derive(Debug, thiserror::Error)]
@@ -301,13 +301,13 @@ fn request(metadata: &mut NodeMetadata, repair: Repair) {
 
 /// Requests the automatic repair of a damaged log.
 pub fn request_log_repair(metadata: &mut NodeMetadata, damage: &str) {
-    let reason = format!("{AUTOMATIC}{damage}");
+    let reason = compat::automatic_reason(damage);
     request(metadata, Repair::RebuildAll { reason });
 }
 
 /// Returns whether an operator has ordered a rebuild, and has thereby accepted the loss of this node's data.
 pub fn is_rebuild_ordered(metadata: &NodeMetadata) -> bool {
-    matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if !reason.starts_with(AUTOMATIC))
+    matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if !compat::is_automatic(reason))
 }
 
 /// Durably deletes the file `name` from the data directory, if it exists.

@@ -33,6 +33,9 @@ pub enum StorageProblem {
     /// The log is corrupt.
     #[error("{0}")]
     LogDamaged(String),
+    /// The applier or a worker has ended, because the node is stopping.
+    #[error("the node is stopping")]
+    Stopping,
     /// The operation failed for another, possibly temporary, reason.
     #[error("{0}")]
     Failed(String),
