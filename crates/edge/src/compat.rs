@@ -20,3 +20,8 @@ pub(crate) fn violated_index(reason: &str) -> Option<&str> {
     rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')
         .next()
 }
+
+/// Returns the group's id and the reason from a step's sample of a failed group. Released levels record only this text.
+pub(crate) fn failed_group(sample: &str) -> &str {
+    sample.strip_prefix("group ").unwrap_or(sample)
+}

@@ -4,6 +4,7 @@
 //! collection plans an ordinary upgrade of that application with a new manifest.
 
 mod builtin;
+mod check_error;
 pub(crate) mod conversion;
 pub(crate) mod dry_run;
 mod exact_numbers;

@@ -5,6 +5,7 @@ use machine::{Consistency, Feature, Read, Shape};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::check_error::CheckError;
 use super::manifest::{SHAPE, exists};
 use super::service::{may_read, read_query};
 use super::{APPLICATION, HISTORY};
@@ -60,7 +61,7 @@ pub(super) async fn check_table(
     context: &RequestContext,
     (name, table): (&str, &str),
     schema: &Value,
-) -> Result<(), ApiError> {
+) -> Result<(), CheckError> {
     let is_dropped = api.cluster.catalog().retained_table(APPLICATION, name).is_some();
     let (mut after, mut limit) = (None, None);
     loop {
@@ -71,10 +72,9 @@ pub(super) async fn check_table(
                 continue;
             }
             Err(error) if is_exhausted(&error) => {
-                let detail = explain_exhausted(api, context, name, after.as_deref(), is_dropped).await;
-                return Err(ApiError::new(Code::FuelExhausted, detail));
+                return Err(explain_exhausted(api, context, name, after.as_deref(), is_dropped).await);
             }
-            found => found?,
+            found => found.map_err(CheckError::Query)?,
         };
         if !found.misfits.is_empty() {
             let listed = may_read(api, context, name).then_some(found.misfits.as_slice());
@@ -113,13 +113,12 @@ pub(crate) fn is_exhausted(error: &ApiError) -> bool {
     )
 }
 
-/// Returns the error message for a document whose validation exceeds the fuel or memory limit of one call.
+/// Describes a document whose validation exceeds the fuel or memory limit of one call.
 pub(crate) fn too_expensive(name: &str, id: Option<&str>) -> String {
     let document = id.map_or_else(|| "a document".to_owned(), |id| format!("document {id:?}"));
     format!(
         "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel, depth or memory \
-             limit of one call. Split the document, store it as a file, or simplify the schema; the request had no \
-             effect"
+             limit of one call. Split the document, store it as a file, or simplify the schema"
     )
 }
 
@@ -130,25 +129,29 @@ async fn explain_exhausted(
     name: &str,
     after: Option<&str>,
     is_dropped: bool,
-) -> String {
+) -> CheckError {
     if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
         // The module of 0.2.0 cannot validate one document at a time.
-        return format!(
+        let problem = format!(
             "the documents of {name} are too expensive to validate against the schema at level 2: raise the \
-                 level and repeat the request; the request had no effect"
+                 level and repeat the request"
         );
+        return CheckError::Exhausted { problem, hint: None };
     }
-    let anonymous = too_expensive(name, None);
+    let anonymous = |hint: String| CheckError::Exhausted {
+        problem: too_expensive(name, None),
+        hint: Some(hint),
+    };
     if !may_read(api, context, name) {
-        return format!("{anonymous}. Identifying the document requires `read documents {name}`");
+        return anonymous(format!("Identifying the document requires `read documents {name}`"));
     }
     if is_dropped {
         // A dropped table cannot be scanned.
-        return format!(
-            "{anonymous}. To identify the document, create the collection without the schema and then set the schema"
-        );
+        let hint = "To identify the document, create the collection without the schema and then set the schema";
+        return anonymous(hint.to_owned());
     }
-    too_expensive(name, next_id(api, name, after).await.as_deref())
+    let problem = too_expensive(name, next_id(api, name, after).await.as_deref());
+    CheckError::Exhausted { problem, hint: None }
 }
 
 /// Returns the id of the first document after the cursor `after`, if it can be determined.
@@ -163,7 +166,7 @@ async fn next_id(api: &Api, name: &str, after: Option<&str>) -> Option<String> {
     pairs.first().map(|(id, _)| String::from_utf8_lossy(id).into_owned())
 }
 
-fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError {
+fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> CheckError {
     let describe = |misfit: &Misfit| {
         let translated = wording::violation(&misfit.why);
         format!("{:?}: {}", misfit.id, translated.as_ref().unwrap_or(&misfit.why))
@@ -172,17 +175,9 @@ fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError
         || format!("listing them requires `read documents {name}`"),
         |violations| violations.iter().map(describe).collect::<Vec<_>>().join("; "),
     );
-    let detail = if is_dropped {
-        format!(
-            "some documents of the dropped collection {name} violate the schema ({details}): create the \
-                 collection without the schema, then fix the documents or drop it with ?for_good=true; the request \
-                 had no effect"
-        )
-    } else {
-        format!(
-            "some documents of {name} violate the schema ({details}): fix the documents or the schema first; the \
-                 request had no effect"
-        )
-    };
-    ApiError::new(Code::DocumentInvalid, detail)
+    CheckError::Violated {
+        collection: name.to_owned(),
+        is_dropped,
+        details,
+    }
 }

@@ -170,14 +170,14 @@ fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], error:
         return error;
     }
     // The caller supplied the id, so naming it reveals nothing.
-    let detail = match writes {
+    let problem = match writes {
         [write] => schema::too_expensive(collection, write.id.as_deref()),
         _ => format!(
             "the writes exceed the fuel or memory limit of one command, which includes validation against the \
-                 schema of {collection}: split the request; the request had no effect"
+                 schema of {collection}: split the request"
         ),
     };
-    let explained = ApiError::new(Code::FuelExhausted, detail);
+    let explained = ApiError::new(Code::FuelExhausted, format!("{problem}; the request had no effect"));
     match error.0.index {
         Some(index) => explained.at(Index(index)),
         None => explained,

@@ -5,6 +5,8 @@ use machine::{Catalog, ChangeId, Feature, INACTIVE, RunningSteps, StepAction};
 
 use super::{CollectionConversion, programs};
 use crate::codes::ApiError;
+use crate::compat;
+use crate::documents::collections::check_error::CheckError;
 use crate::documents::collections::dry_run::removed_rules;
 use crate::documents::collections::manifest::{collections_of, put_collection, rules_of, unknown};
 use crate::documents::collections::service::{Changed, change, may_read};
@@ -58,11 +60,7 @@ pub(super) fn failures(api: &Api, context: &RequestContext, running: &RunningSte
             "some documents cannot be converted (listing them requires `read documents {name}`)"
         ));
     }
-    let samples = step
-        .status
-        .samples
-        .iter()
-        .map(|it| it.strip_prefix("group ").unwrap_or(it));
+    let samples = step.status.samples.iter().map(|sample| compat::failed_group(sample));
     Some(format!(
         "{} of the documents cannot be converted ({})",
         step.status.failed,
@@ -116,7 +114,7 @@ pub(super) async fn convert(
     };
     check_inactive(api, context, name, rules)
         .await
-        .map_err(|it| still_prepared(it.code(), &it.0.detail))?;
+        .map_err(|error| still_prepared(error.code(), &error.problem()))?;
     let switch = |manifest: &mut AppManifest| {
         // Another request may have replaced the conversion that was validated.
         if find(&api.cluster.catalog(), name).is_ok_and(|it| it.change == prepared && !it.switched) {
@@ -191,8 +189,8 @@ async fn validate(
     }
 }
 
+/// Returns the error for a conversion that was prepared, but cannot switch.
 fn still_prepared(code: Code, problem: &str) -> ApiError {
-    let problem = problem.trim_end_matches("; the request had no effect");
     let advice = "The collection is unchanged. Repeat the request after a correction, or revert the conversion to delete its copy";
     ApiError::new(code, format!("the conversion cannot switch: {problem}. {advice}"))
 }
@@ -229,7 +227,7 @@ async fn check_inactive(
     context: &RequestContext,
     name: &str,
     rules: &CollectionRules,
-) -> Result<(), ApiError> {
+) -> Result<(), CheckError> {
     let Some(schema) = &rules.schema else {
         return Ok(());
     };
@@ -271,11 +269,7 @@ pub(super) async fn end(
 async fn violations(api: &Api, context: &RequestContext, name: &str, rules: &CollectionRules) -> Option<String> {
     let check = schema::check_table(api, context, (name, name), rules.schema.as_ref()?);
     match environment::timeout(&api.environment, api.limits.hold_max, check).await {
-        Ok(result) => result.err().map(|it| {
-            it.0.detail
-                .trim_end_matches(" first; the request had no effect")
-                .to_owned()
-        }),
+        Ok(result) => result.err().map(CheckError::into_warning),
         Err(_) => {
             Some("recently written documents may violate the schema, because their validation timed out".to_owned())
         }
