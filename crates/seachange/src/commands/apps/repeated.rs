@@ -1,9 +1,10 @@
 //! Compares the options of a repeated upgrade with its open change, whose options cannot be modified.
 
 use client::Admin;
-use client::wire::{ChangeEvent, ChangeRecord, RehearsalRequest, Stage};
+use client::wire::{ChangeRecord, RehearsalRequest, Stage};
 
 use super::package::PlanOptions;
+use crate::cli::compat;
 use crate::cli::exit::{CliError, Exit};
 
 /// Nodes convert a deadline from log time to wall-clock time with an estimate that is rounded to seconds.
@@ -70,9 +71,7 @@ async fn has_deadline(admin: &Admin, change: &ChangeRecord, options: &PlanOption
         return Ok(true);
     };
     let Some(deadline_ms) = change.confirm_by_ms else {
-        // Events of level 1 have no dedicated code.
-        let is_confirmation = |event: &ChangeEvent| event.code == "confirmed" || event.what.starts_with("confirmed");
-        return Ok(change.history.iter().any(is_confirmation));
+        return Ok(change.history.iter().any(compat::is_confirmation));
     };
     let Some(switch) = change.history.iter().find(|it| Some(it.index) == change.switch_index) else {
         return Ok(true);

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::progress::Reporter;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
-use crate::cli::output;
+use crate::cli::{compat, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which the leader may report errors before the command stops waiting.
@@ -79,7 +79,7 @@ async fn finish(admin: &Admin, job: BackupJob, reporter: Reporter, environment: 
                 total,
             });
         }
-        let is_denied = |error: &str| is_snapshot && error.starts_with("cannot upload") && objects::is_denial(error);
+        let is_denied = |error: &str| is_snapshot && compat::is_upload_denied(error);
         match (&jobs.error, failing_since) {
             (None, _) => failing_since = None,
             (Some(error), None) => {

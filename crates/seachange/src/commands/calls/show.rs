@@ -8,7 +8,7 @@ use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
-use crate::cli::output;
+use crate::cli::{compat, output};
 
 /// Arguments of `call list`.
 #[derive(Debug, clap::Args)]
@@ -115,7 +115,7 @@ fn state_of(call: &CallRecord) -> String {
         },
         (Some(failure), _) if failure.message.is_empty() => format!("failed: {}", failure.code),
         (Some(failure), _) => format!("failed: {}: {}", failure.code, failure.message),
-        (None, Some(reason)) if reason.starts_with("held ") => reason.clone(),
+        (None, Some(reason)) if compat::is_held(reason) => reason.clone(),
         (None, Some(error)) => format!("pending: attempt {} failed: {error}", call.failed_attempts),
         (None, None) => "pending".to_owned(),
     };

@@ -12,7 +12,7 @@ use super::record::{self, Write};
 use super::repeated_ids::RepeatedIds;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
-use crate::cli::{home, output};
+use crate::cli::{compat, home, output};
 use crate::commands::data::dry_run::DryRun;
 use crate::commands::data::payloads::{FileFlags, InvalidPayload, Payload, ReadOptions, Types};
 use crate::commands::data::send::reading::{self, Batch, Reading, display_name};
@@ -95,7 +95,11 @@ impl Arguments {
         let collection = Collection::new(&self.collection, &self.cluster, environment)?;
         let mut reading = self.open(&collection, environment).await?;
         if !self.cluster.json {
-            output::progress(format!("reading {} as {}", display_name(&self.file), reading.format));
+            output::progress(format!(
+                "reading {} as {}",
+                display_name(&self.file),
+                reading.description
+            ));
             reading.survey.print();
         }
         let mut ids = RepeatedIds::default();
@@ -236,8 +240,7 @@ impl Import<'_> {
                 Ok(()) => {}
                 Err(client::Error::Problem(problem)) if DOCUMENT_ERRORS.contains(&problem.code) => {
                     if part.len() == 1 {
-                        let reason = problem.detail.trim_end_matches("; the request had no effect");
-                        self.reject(positions[part.start], reason);
+                        self.reject(positions[part.start], compat::without_outcome(&problem));
                     } else {
                         let middle = part.start + part.len() / 2;
                         parts.extend([middle..part.end, part.start..middle]);

@@ -14,7 +14,7 @@ use super::{Target, trial};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
-use crate::commands::apps::change_progress::stuck;
+use crate::commands::apps::change_progress::Stuck;
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::rehearsal::is_trial;
 use crate::commands::apps::{dry_run, rehearsal, repeated};
@@ -224,14 +224,19 @@ async fn resume<'a>(
         .details
         .push(format!("wait for change {}, which is in progress", change.id));
     let conflict = repeated::require_options(&target.admin, &change, &options).await.err();
-    difference.blockers.extend(
-        conflict
-            .or(stuck(&change).map(Into::into))
-            .map(|it| it.to_string().replace("\n ", ".")),
-    );
+    let blocker = conflict.or_else(|| Some(CliError::from(Stuck::of(&change)?).into()));
+    difference.blockers.extend(blocker.as_ref().map(with_inline_remedy));
     difference.with_work(async move {
         repeated::require_options(&target.admin, &wait(change.id, target).await?, &options).await
     })
+}
+
+/// Returns an error's message with its remedy as a further sentence, instead of on a second line.
+fn with_inline_remedy(error: &anyhow::Error) -> String {
+    match error.downcast_ref::<CliError>() {
+        Some(error) if !error.remedy.is_empty() => format!("{}. {}", error.what, error.remedy),
+        Some(_) | None => error.to_string(),
+    }
 }
 
 /// Reports a change that is about to replace the declared version.

@@ -6,9 +6,10 @@ use client::wire::{ChangeRecord, RehearsalRequest, Stage, Verdict};
 use machine::{Feature, RehearsalPlan};
 
 use super::Target;
+use crate::cli::compat;
 use crate::cli::exit::{CliError, Exit};
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
-use crate::commands::apps::change_progress::stuck;
+use crate::commands::apps::change_progress::Stuck;
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::rehearsal::{TRIAL_MARKERS, is_trial};
 use crate::commands::apps::{dry_run, repeated};
@@ -18,7 +19,8 @@ const PASSED: &str = "it was a trial, and has passed";
 
 /// Returns whether a change is a trial that has ended successfully.
 pub(super) fn has_passed(change: &ChangeRecord) -> bool {
-    is_trial(change) && change.history.last().is_some_and(|it| it.what.contains(PASSED))
+    let last = change.history.last();
+    is_trial(change) && last.is_some_and(|event| compat::has_abort_reason(event, PASSED))
 }
 
 /// Returns the reason why the cluster would reject a trial of the version, if there is one.
@@ -34,8 +36,8 @@ pub(super) async fn obstacle(
     let preview = dry_run::preview(&target.admin, package, &plan_options(options), target.environment).await?;
     let mut refused = preview.checks.iter().filter(|it| it.verdict == Verdict::Refused);
     let reason = refused.find(|it| it.name != "no_other_change");
-    // The later sentences are advice for `app upgrade --replace`.
-    Ok(reason.and_then(|it| it.what.split(". ").next()).map(str::to_owned))
+    // The check's advice is for `app upgrade --replace`.
+    Ok(reason.map(|check| compat::check_problem(check).to_owned()))
 }
 
 /// Returns the id of a trial of the upgrade. That is `running` if an interrupted or concurrent run has started the same trial.
@@ -128,10 +130,7 @@ fn plan_options(options: &PlanOptions) -> PlanOptions {
 fn finding(trial: &ChangeRecord) -> Option<String> {
     let mut upgrade = trial.clone();
     upgrade.rehearsal.as_mut()?.asked.differences_max = None;
-    let what = stuck(&upgrade)?.what;
-    // The advice is for a change that still runs.
-    let (problem, _) = what.rsplit_once(": update or delete").unwrap_or((&what, ""));
-    Some(problem.replacen(" is blocked", " was blocked", 1))
+    Stuck::of(&upgrade).map(|stuck| stuck.describe_aborted())
 }
 
 /// Returns whether the upgrade itself would switch now.

@@ -5,6 +5,7 @@ use machine::{AUDIT_STREAM, Body};
 use serde::{Deserialize, Serialize};
 
 use super::access::{collect_denied_requests, table};
+use super::compat;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::member_names::MemberNames;
 use crate::cli::output;
@@ -56,8 +57,7 @@ struct AuditRecord {
 impl AuditRecord {
     /// Returns the id of the member that the request concerns, if the description names one.
     fn member(&self) -> Option<u64> {
-        let id = self.what.strip_prefix("node ").filter(|_| self.entry == "NoteMember")?;
-        id.parse().ok()
+        compat::member(&self.entry, &self.what)
     }
 }
 
@@ -95,18 +95,6 @@ impl Arguments {
     }
 }
 
-/// Rewords a record's description to match the commands. The stored text is replicated state, so it cannot change.
-fn translate(entry: &str, what: &str) -> String {
-    match (entry, what.split_once(' ')) {
-        ("ChangeAccess", Some(("give", rest))) => format!("grant {rest}"),
-        ("ChangeAccess", Some(("take", rest))) => format!("revoke {rest}"),
-        ("ChangeAccess", Some(("token", _))) => what.replace(", give ", ", grant "),
-        ("ChangeAccess", Some(("require", "none"))) => "stop requiring credentials".to_owned(),
-        ("PlanSecurity", Some(("take", rest))) => format!("allow {rest}"),
-        _ => what.to_owned(),
-    }
-}
-
 fn describe(record: &AuditRecord, names: &MemberNames) -> String {
     let AuditRecord {
         by,
@@ -119,7 +107,7 @@ fn describe(record: &AuditRecord, names: &MemberNames) -> String {
     let what = match record.member() {
         Some(node) => format!("{kind} {}", names.of(node)),
         None if what.is_empty() => kind.to_owned(),
-        None => format!("{kind} {}", translate(&record.entry, what)),
+        None => format!("{kind} {}", compat::translate(&record.entry, what)),
     };
     let ended = match &record.code {
         Some(code) => format!("{outcome} ({code})"),

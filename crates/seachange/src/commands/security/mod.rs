@@ -4,6 +4,7 @@ pub mod access;
 pub mod admission;
 pub mod audit;
 pub mod cert;
+mod compat;
 pub mod revocation;
 pub mod role;
 pub mod tls;

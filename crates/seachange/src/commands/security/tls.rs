@@ -7,14 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::wire::{AnyChange, HealthCode, Planned, ServedBy, Stage, TlsInfo, TlsRequest};
-use client::{Admin, HttpRequest, RequestError};
+use client::{Admin, HttpRequest};
 use credentials::Certificate;
 use environment::Environment;
-use machine::PlanSecurity;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
-use crate::cli::{home, output};
+use crate::cli::{compat, home, output};
 use crate::commands::cluster::health;
 
 /// Poll interval while waiting for a change.
@@ -142,7 +141,7 @@ impl ChangeArguments {
         let planned: Planned = match admin.http().send_explained(&request).await {
             // This is not an error, because a script may apply a setting again after a restore. In release 0.2.0, a
             // restore dropped the setting.
-            Err(failed) if is_unchanged(&failed) => {
+            Err(failed) if compat::is_tls_unchanged(&failed) => {
                 let text = "The cluster already has this setting. Nothing was changed.";
                 return cluster.print(&serde_json::json!({"unchanged": true}), text);
             }
@@ -161,14 +160,6 @@ impl ChangeArguments {
             Stage::Finalized => output::line(format!("change {}: {last}", change.id)),
             _ => Err(CliError::new(Exit::Failed, format!("change {}: {last}", change.id), "").into()),
         }
-    }
-}
-
-fn is_unchanged(failed: &RequestError) -> bool {
-    match &failed.reason {
-        Some(reason) => reason == TlsRequest::UNCHANGED,
-        // Releases up to 0.3.0 send no reason.
-        None => failed.to_string().contains(PlanSecurity::UNCHANGED),
     }
 }
 

@@ -1,15 +1,17 @@
 //! Follows the progress of a change. Prints its events as lines and, on a terminal, shows a live status panel.
 
 mod panel;
+mod stuck;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{ChangeRecord, HealthCode, RehearsalRecord, Stage, VerifiedRecord};
+use client::wire::{ChangeRecord, HealthCode, Stage};
 use environment::{Environment, Instant, TimedOut, timeout};
 pub use server::operator::explanation::contact_lost;
 
+pub(crate) use self::stuck::Stuck;
 use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 use crate::cli::output::{self, Panel};
@@ -134,8 +136,8 @@ impl Watch {
                     if is_polling && (done(&now) || now.stage.is_final()) {
                         break 'poll Some(now);
                     }
-                    if let Some(stuck) = stuck(&now).filter(|_| self.give_up_when_stuck) {
-                        return Err(stuck.into());
+                    if let Some(stuck) = Stuck::of(&now).filter(|_| self.give_up_when_stuck) {
+                        return Err(CliError::from(stuck).into());
                     }
                     if now.blockers.is_empty() && std::mem::take(&mut may_explain_pause) {
                         self.explain_pause(admin).await?;
@@ -228,99 +230,6 @@ impl Watch {
         }
         Ok(())
     }
-}
-
-/// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
-/// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
-pub(crate) fn stuck(record: &ChangeRecord) -> Option<CliError> {
-    if !matches!(record.stage, Stage::Preparing | Stage::Ready) {
-        return None;
-    }
-    let rehearsal = record.rehearsal.as_ref();
-    if let Some(stuck) = rehearsal.and_then(|rehearsal| rehearsal_error(record, rehearsal)) {
-        return Some(stuck);
-    }
-    if let Some(rows) = record.verified.iter().find(|rows| rows.failed > 0 && !rows.approved) {
-        return Some(lossy(record, rows));
-    }
-    let id = record.id;
-    if let Some(blocker) = record.blockers.iter().find(|blocker| blocker.code == "unfit_rows") {
-        let remedy = format!(
-            "The change continues once these rows are fixed: seachange change watch {id}    To abort: seachange \
-                 change abort {id}"
-        );
-        return Some(stuck_error(format!("change {id} is blocked: {}", blocker.what), remedy));
-    }
-    let node = record.readiness.iter().find(|node| !node.ready)?;
-    let reason = node.reason.as_deref()?;
-    let what = format!(
-        "change {} is blocked, because {} cannot run version {} of {}: {reason}",
-        record.id, node.name, record.to, record.application
-    );
-    let remedy = format!(
-        "If the module is faulty, abort: seachange change abort {id}    If the node is faulty, fix it, and \
-             follow the change with: seachange change watch {id}"
-    );
-    Some(stuck_error(what, remedy))
-}
-
-/// Returns the error for rows that failed verification, which requires a decision by the operator.
-fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> CliError {
-    let id = record.id;
-    let what = format!(
-        "change {id} is blocked, because {} of {} stored rows did not survive conversion to the new shape and \
-             back{}",
-        rows.failed,
-        rows.rows,
-        rows.samples
-            .first()
-            .map_or_else(String::new, |row| format!("; the first is {}: {}", row.key, row.why))
-    );
-    stuck_error(what, decision_remedy(id))
-}
-
-/// Returns an error if the rehearsal found nondeterminism, a trap, or more differences than allowed.
-fn rehearsal_error(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option<CliError> {
-    let max = rehearsal.asked.differences_max.unwrap_or(0);
-    let id = record.id;
-    if rehearsal.unlike {
-        let what = format!(
-            "change {id} cannot switch: two nodes got different results for the same commands, so version {} is \
-                 not deterministic",
-            record.to
-        );
-        let remedy = format!("To abort, run: seachange change abort {id}");
-        return Some(stuck_error(what, remedy));
-    }
-    if rehearsal.approved || rehearsal.passed || (rehearsal.differed <= max && rehearsal.trapped == 0) {
-        return None;
-    }
-    let failed = match rehearsal.trapped {
-        0 => String::new(),
-        failed => format!(", and on {failed} of them only the new version failed"),
-    };
-    let what = format!(
-        "change {id} is blocked, because {} of {} commands had different results in its rehearsal{failed}{}",
-        rehearsal.differed,
-        rehearsal.commands,
-        rehearsal
-            .samples
-            .first()
-            .map_or_else(String::new, |sample| format!("; the first difference: {}", sample.what))
-    );
-    Some(stuck_error(what, decision_remedy(id)))
-}
-
-fn stuck_error(what: String, remedy: String) -> CliError {
-    CliError::failed(what, remedy).with_code("change_stuck")
-}
-
-/// Returns the commands for a change that waits for the operator's decision.
-fn decision_remedy(id: u64) -> String {
-    format!(
-        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
-         change abort {id}"
-    )
 }
 
 /// Strips digits, so that a blocker is recognized as the same one when only its duration or counts change.

@@ -45,6 +45,34 @@ impl fmt::Display for Format {
     }
 }
 
+/// The detected format of a file, with the details that are shown to the user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    pub format: Format,
+    /// The text about a table's header. Empty for other formats.
+    pub(super) header: String,
+    /// The text about the compression. Empty if the file is not compressed.
+    pub(super) compression: &'static str,
+}
+
+impl Description {
+    /// Returns the description of an uncompressed file without a header.
+    #[must_use]
+    pub fn plain(format: Format) -> Description {
+        Description {
+            format,
+            header: String::new(),
+            compression: "",
+        }
+    }
+}
+
+impl fmt::Display for Description {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}{}", self.format, self.header, self.compression)
+    }
+}
+
 /// Returns the column delimiter for a table with the given header.
 pub(super) fn delimiter(format: Format, header: &[u8]) -> u8 {
     match (format, most_frequent(header)) {

@@ -27,7 +27,7 @@ use client::wire::limits::COMMAND_BYTES_MAX;
 
 pub use column::Survey;
 pub use flags::FileFlags;
-pub use format::Format;
+pub use format::{Description, Format};
 use json::Values;
 use lines::Lines;
 pub use number::DecimalMark;
@@ -94,6 +94,8 @@ pub struct Unreadable {
     pub what: String,
     /// The suggested fix. Empty if the description already includes it.
     pub remedy: String,
+    /// Whether `what` names the line of the problem.
+    names_line: bool,
 }
 
 impl Unreadable {
@@ -101,6 +103,15 @@ impl Unreadable {
         Unreadable {
             what: what.into(),
             remedy: remedy.into(),
+            names_line: false,
+        }
+    }
+
+    /// Creates the error "line `line` `problem`".
+    fn on_line(line: u64, problem: &str, remedy: &str) -> Unreadable {
+        Unreadable {
+            names_line: true,
+            ..Unreadable::new(format!("line {line} {problem}"), remedy)
         }
     }
 }
@@ -162,7 +173,7 @@ impl ReadOptions {
 
 /// A streaming reader of the payloads in a file.
 pub struct Payloads {
-    description: String,
+    description: Description,
     /// Number of decompressed bytes read so far.
     text_bytes: Arc<AtomicU64>,
     reading: Reading,
@@ -245,7 +256,11 @@ impl Payloads {
             }
         };
         Ok(Payloads {
-            description: format!("{format}{detail}{compression}"),
+            description: Description {
+                format,
+                header: detail,
+                compression,
+            },
             text_bytes,
             reading,
             may_be_array: may_be_array && format == Format::Ndjson && !expected.types.allows_array(),
@@ -258,7 +273,7 @@ impl Payloads {
 
     /// Returns a description of the detected format.
     #[must_use]
-    pub fn description(&self) -> &str {
+    pub fn description(&self) -> &Description {
         &self.description
     }
 
@@ -405,7 +420,7 @@ mod tests {
                 Err(reason) => format!("{position} ! {reason}"),
             });
         }
-        Ok((payloads.description().to_owned(), read))
+        Ok((payloads.description().to_string(), read))
     }
 
     pub(super) fn warnings(text: &str, expected: &ReadOptions) -> Vec<String> {

@@ -137,13 +137,12 @@ impl<R: BufRead> Read for Normalized<R> {
                     if written > 0 {
                         break;
                     }
-                    let what = format!(
-                        "line {first} has an unclosed quotation mark, which would join the lines {first} to {}",
+                    let problem = format!(
+                        "has an unclosed quotation mark, which would join the lines {first} to {}",
                         self.line
                     );
-                    return Err(
-                        Unreadable::new(what, "Close it. Within a quoted cell, write a quotation mark twice.").into(),
-                    );
+                    let remedy = "Close it. Within a quoted cell, write a quotation mark twice.";
+                    return Err(Unreadable::on_line(first, &problem, remedy).into());
                 }
                 let is_dropped =
                     byte == b'\n' && self.after_cr || byte == b' ' && is_padded && self.syntax == Syntax::CellStart;
@@ -179,7 +178,7 @@ fn unreadable(error: csv::Error, line: u64) -> Unreadable {
     match error.into_kind() {
         ErrorKind::Io(error) => {
             let unreadable = Unreadable::from(error);
-            if unreadable.what.starts_with("line ") {
+            if unreadable.names_line {
                 unreadable
             } else {
                 let what = format!("the row on line {line} cannot be read: {}", unreadable.what);

@@ -104,12 +104,14 @@ impl<R: Read> Read for Text<R> {
 
 fn invalid_text(byte: u8, line: u64) -> Unreadable {
     match byte {
-        0 => Unreadable::new(
-            format!("line {line} contains a zero byte: the file is binary, or text in UTF-16"),
+        0 => Unreadable::on_line(
+            line,
+            "contains a zero byte: the file is binary, or text in UTF-16",
             "Save it as UTF-8, or: iconv -f UTF-16 -t UTF-8 FILE",
         ),
-        byte => Unreadable::new(
-            format!("line {line} is not UTF-8 (byte {byte:#04x}): it may be in a Windows code page"),
+        byte => Unreadable::on_line(
+            line,
+            &format!("is not UTF-8 (byte {byte:#04x}): it may be in a Windows code page"),
             "Save it as UTF-8, or: iconv -f WINDOWS-1252 -t UTF-8 FILE",
         ),
     }

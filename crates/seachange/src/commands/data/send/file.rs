@@ -25,7 +25,7 @@ use crate::cli::interrupt::Interrupts;
 use crate::cli::output::{self, Progress};
 use crate::commands::apps::active_version;
 use crate::commands::data::dry_run::DryRun;
-use crate::commands::data::payloads::{ReadOptions, Types, Unreadable};
+use crate::commands::data::payloads::{Description, Format, ReadOptions, Types, Unreadable};
 
 /// Time for which the cluster retains an idle session, and with it the outcome of each line.
 const SESSION_MINUTES: u64 = machine::limits::SESSION_IDLE_MS_MAX / 60_000;
@@ -76,12 +76,12 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
         }
         reading = begin(arguments, path, selection.clone(), environment).fuse() => reading?,
     };
-    if !arguments.cluster.json && reading.format != "NDJSON" {
-        output::progress(format!("reading {} as {}", display_name(path), reading.format));
+    if !arguments.cluster.json && reading.description != Description::plain(Format::Ndjson) {
+        output::progress(format!("reading {} as {}", display_name(path), reading.description));
         reading.survey.print();
     }
     if arguments.dry_run {
-        let is_json = reading.format.starts_with("NDJSON");
+        let is_json = reading.description.format == Format::Ndjson;
         let check = |_, row: &[u8]| match serde_json::from_slice::<serde::de::IgnoredAny>(row) {
             Err(error) if is_json => Err(format!("it is not valid JSON: {error}")),
             Ok(_) | Err(_) => Ok(()),
@@ -99,7 +99,7 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
         end: None,
         is_read: false,
     };
-    run.report.summary.format = std::mem::take(&mut reading.format);
+    run.report.summary.format = reading.description.to_string();
     if arguments.cluster.json {
         run.report.summary.warnings = std::mem::take(&mut reading.survey.warnings);
     }

@@ -12,7 +12,7 @@ use environment::channel::{mpsc, oneshot};
 
 use super::selection::Selection;
 use crate::cli::exit::CliError;
-use crate::commands::data::payloads::{Payload, Payloads, ReadOptions, Survey, Unreadable};
+use crate::commands::data::payloads::{Description, Payload, Payloads, ReadOptions, Survey, Unreadable};
 
 /// Maximum number of payloads in one batch. `BATCH_BYTES` limits their total size.
 const BATCH: usize = 64;
@@ -32,7 +32,7 @@ pub(crate) enum Batch {
 pub(crate) struct Reading {
     batches: mpsc::Receiver<Batch>,
     /// The detected format of the file.
-    pub(crate) format: String,
+    pub(crate) description: Description,
     pub(crate) survey: Survey,
     /// Whether a payload's position counts JSON values instead of lines.
     pub(crate) counts_values: bool,
@@ -127,7 +127,7 @@ pub(crate) async fn begin(
             Ok(payloads) => {
                 // The receiver is gone if the command has already ended.
                 let _ = opened.send(Ok((
-                    payloads.description().to_owned(),
+                    payloads.description().clone(),
                     payloads.counts_values(),
                     expected.survey,
                 )));
@@ -138,11 +138,11 @@ pub(crate) async fn begin(
             }
         }
     });
-    let (format, counts_values, survey) = was_opened.await.map_err(|_| reader_exited())??;
+    let (description, counts_values, survey) = was_opened.await.map_err(|_| reader_exited())??;
     Ok(Reading {
         batches: receiver,
         survey,
-        format,
+        description,
         counts_values,
         bytes_total,
         bytes,
@@ -214,13 +214,14 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::commands::data::payloads::Format;
 
     #[test]
     fn dead_reader_is_not_end_of_file() {
         let (sender, batches) = mpsc::channel(BATCHES_WAITING);
         let mut reading = Reading {
             batches,
-            format: String::new(),
+            description: Description::plain(Format::Ndjson),
             survey: Survey::default(),
             counts_values: false,
             bytes_total: None,
