@@ -1,9 +1,10 @@
-//! Checks the lengths of files and functions, file names, the paths and links in documents, and that every limit is
-//! tested.
+//! Checks the lengths of files and functions, file names, the paths and links in documents, that every limit is tested,
+//! and that no code parses messages.
 
 mod exemptions;
 mod limits;
 mod links;
+mod messages;
 
 use std::fs;
 use std::path::Path;
@@ -44,6 +45,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
             let text = String::from_utf8_lossy(&bytes);
             problems.extend(check_name(&path));
             problems.extend(check_lengths(&path, &text, &mut exemptions));
+            problems.extend(messages::check(&path, &text));
             limits.add_file(&path, &text);
         }
         if path.ends_with(".md") {
