@@ -13,7 +13,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::binary::{CommandLine, cluster, program, run};
+use crate::binary::{CommandLine, caught_up, cluster, program, run};
 
 /// Time limit for a node to respond or to close the connection.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -32,7 +32,7 @@ impl BadInputFixture {
         let line = CommandLine::of(&cluster);
         line.install("ledger-1");
         line.ok(&["send", "ledger", "open", r#"{"id":"ada","owner":"Ada","balance":1000}"#]);
-        let rows = rows(&line);
+        let rows = rows(&cluster).await;
         BadInputFixture {
             cluster,
             environment,
@@ -51,7 +51,7 @@ impl BadInputFixture {
 
     /// Checks that the node still has the same rows, responds, accepts commands, and has not restarted.
     pub async fn check(self) {
-        assert_eq!(rows(&self.line), self.rows, "the rows have changed");
+        assert_eq!(rows(&self.cluster).await, self.rows, "the rows have changed");
         self.check_ignoring_modules().await;
     }
 
@@ -69,9 +69,8 @@ impl BadInputFixture {
 
 /// Returns the digest of all rows, which is the first half of a node's digest. The second half covers the history,
 /// which includes refused commands.
-fn rows(line: &CommandLine) -> String {
-    let status: Value = serde_json::from_str(&line.ok(&["status", "--json"])).unwrap();
-    let digest = status["members"][0]["digest"].as_str().unwrap();
+async fn rows(cluster: &LocalCluster) -> String {
+    let digest = caught_up(cluster).await.remove(0).digest;
     digest.split('-').next().unwrap().to_owned()
 }
 

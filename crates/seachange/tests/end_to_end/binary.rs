@@ -3,13 +3,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Once;
 
-use client::wire::{ChangeRecord, DryRun, Verdict};
+use client::wire::{ChangeRecord, DryRun, Status, Verdict};
 use environment::Environment;
 use seachange::demo::local_cluster::{LocalCluster, LocalNode};
 use serde_json::Value;
 
 use crate::served::SMALL_SEGMENTS;
-use crate::wait::poll;
+use crate::wait::{DEADLINE, poll};
 
 /// Returns the path of the binary under test.
 pub fn program() -> &'static Path {
@@ -52,6 +52,12 @@ pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environ
     let flags = [flags, &SMALL_SEGMENTS].concat();
     let started = LocalCluster::start_with(program, nodes, &flags, environment.clone());
     started.await.unwrap()
+}
+
+/// Waits until all nodes have applied every acknowledged write and are at the same index. Returns their statuses.
+pub async fn caught_up(cluster: &LocalCluster) -> Vec<Status> {
+    let index = CommandLine::of(cluster).read_index();
+    cluster.wait_until_equal(index, DEADLINE).await.unwrap()
 }
 
 /// Waits for a line of a node's log that contains all of `values`, and returns it. A node writes its log asynchronously,
@@ -186,6 +192,12 @@ impl CommandLine {
         let result = self.run_json(&[arguments, &["--dry-run"]].concat());
         assert_eq!(result.code, exit, "{arguments:?}: {result:?}");
         serde_json::from_value(result.json()).unwrap()
+    }
+
+    /// Returns the index of a linearizable read, which covers every acknowledged write. The indexes in a status can be
+    /// older, because a node publishes them asynchronously.
+    pub fn read_index(&self) -> u64 {
+        self.json(&["settings", "list"])["index"].as_u64().unwrap()
     }
 
     /// Returns the most recent change of an application.

@@ -4,6 +4,7 @@ use client::Connector;
 use client::wire::{Code, CommandOutcome, Consistency};
 
 use crate::signed::Certificates;
+use crate::wait::poll;
 
 /// More than 2^53, so that rounding would change it.
 const BALANCE: i64 = 9_007_199_254_740_993;
@@ -34,17 +35,19 @@ async fn secured_client_survives_killed_leader() {
         client.submit("ledger", "open", 1, account).await.unwrap();
     }
 
-    let status = admin.status().await.unwrap();
-    let leader = status.members.iter().find(|member| Some(member.node) == status.leader);
-    let leader = cluster
-        .nodes()
-        .iter()
-        .position(|node| node.http() == leader.unwrap().http_address);
+    // A node's status has no leader during an election.
+    let leader = poll(&environment::real::environment(), async || {
+        let status = admin.status().await.unwrap();
+        let mut nodes = cluster.nodes().iter();
+        let leader = nodes.position(|node| Some(node.http()) == status.leader_http.as_deref());
+        leader.ok_or_else(|| format!("{status:?}"))
+    })
+    .await;
     let transfer = || client.submit("ledger", "transfer", 1, r#"{"from":"ada","to":"alan","amount":1}"#);
     // The kill follows the first reply, while other commands are in flight.
     let kill = async {
         transfer().await.unwrap();
-        cluster.kill(leader.unwrap()).unwrap();
+        cluster.kill(leader).unwrap();
     };
     let senders = (0..10).map(|_| async {
         for _ in 0..TRANSFERS / 10 {

@@ -66,7 +66,7 @@ impl Backup {
     /// Waits until everything that is committed now can be restored. Returns the index.
     async fn catch_up(&self, line: &CommandLine) -> u64 {
         let status = || line.run_json(&["status"]).json();
-        let committed = status()["committed"].as_u64().unwrap();
+        let committed = line.read_index();
         let is_restorable = || status()["backup"]["index"].as_u64() >= Some(committed);
         until(&self.environment, "the backup", is_restorable).await;
         committed

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{self, CommandLine, CommandOutput, app, assert_mentions, cluster, program};
+use crate::binary::{self, CommandLine, CommandOutput, app, assert_mentions, caught_up, cluster, program};
 use crate::served::failed_start;
 
 fn objects(text: &str) -> Vec<Value> {
@@ -424,8 +423,7 @@ async fn running_follower_is_copied_and_replayed() {
     let line = CommandLine::of(&cluster);
     run_workload(&line);
     let leader = cluster.leader().await.unwrap();
-    let index = cluster.statuses().await[leader].as_ref().unwrap().applied;
-    cluster.wait_until_equal(index, Duration::from_secs(60)).await.unwrap();
+    let index = caught_up(&cluster).await[0].applied;
     let address = cluster.nodes()[(leader + 1) % 3].http().to_owned();
     let directory = tempfile::tempdir().unwrap();
     let (scratch, retained) = (directory.path().join("scratch"), directory.path().join("kept"));

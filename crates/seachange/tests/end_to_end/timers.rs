@@ -75,7 +75,13 @@ async fn failed_timers_are_listed_retried_and_cancelled() {
 
     let retried = line.ok(&["app", "timers", "retry", "alarm", "--all", "--json"]);
     assert_eq!(json_of(&retried)["timers"], 2);
-    until(&line, &environment, &failed, r#""attempts":2"#).await;
+    // The timers need not run in the same entry.
+    poll(&environment, async || {
+        let listed = line.ok(&failed);
+        let have_failed = listed.matches(r#""attempts":2"#).count() == 2;
+        have_failed.then_some(()).ok_or(listed)
+    })
+    .await;
     line.ok(&["app", "timers", "cancel", "alarm", "2"]);
     let again = line.run(&["app", "timers", "cancel", "alarm", "2", "--json"]);
     assert_eq!(json_of(&again.err)["code"], "not_found", "{again:?}");
@@ -181,13 +187,13 @@ async fn first_failure_during_migration_is_copied() {
             .ok(&["tail", "alarm.timers.failed"])
             .contains(r#""attempts":1"#)
     );
+    // The takeover retries the timer, so the stream has events that blue must receive too.
+    until(&at_green, &environment, &FAILED, r#""attempts":2"#).await;
     // The successor has the timer now, and the copy that remains at blue never runs.
     let failed = |line: &CommandLine| json_of(&line.ok(&["status", "--json"]))["failed_timers"].clone();
     assert_eq!(
         (failed(&at_blue), &failed(&at_green)[0]["count"]),
         (json!([]), &json!(1))
     );
-    // The takeover retries the timer, so the stream has events that blue must receive too.
-    until(&at_green, &environment, &FAILED, r#""attempts":2"#).await;
     at_green.ok(&["migrate", "revert"]);
 }

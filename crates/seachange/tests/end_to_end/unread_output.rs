@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, program};
 use crate::served::{self, NodeProcess};
+use crate::wait::wait_until;
 
 fn serve(directory: &tempfile::TempDir, stdout: Stdio, stderr: Stdio) -> NodeProcess {
     let mut command = served::serve(program(), &directory.path().join("data"), &["--json", "--log-json"]);
@@ -50,11 +51,16 @@ async fn closed_stderr_counts_dropped_lines() {
     let line = CommandLine::at(http.clone());
     line.install("ledger-1");
     line.ok(&["send", "ledger", "open", r#"{"id":"ada","owner":"Ada","balance":1}"#]);
-    let page = metrics_of(&http, &environment::real::environment()).await.unwrap();
-    let dropped = page
-        .lines()
-        .find_map(|line| line.strip_prefix("seachange_log_lines_dropped_total "));
-    assert_ne!(dropped.unwrap(), "0");
+    // Another thread writes the log, and counts the lines that it could not write.
+    let environment = environment::real::environment();
+    wait_until(&environment, async || {
+        let page = metrics_of(&http, &environment).await.unwrap();
+        let dropped = page
+            .lines()
+            .find_map(|line| line.strip_prefix("seachange_log_lines_dropped_total "));
+        dropped.unwrap() != "0"
+    })
+    .await;
     assert!(node.terminate().await.success());
 }
 

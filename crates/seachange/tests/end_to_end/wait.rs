@@ -6,7 +6,7 @@ use std::time::Duration;
 use environment::Environment;
 
 /// Generous, because only a failing test waits this long.
-const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_millis(25);
 
 /// Repeats `attempt` until it succeeds. At the deadline, panics with the caller's location and the last error.

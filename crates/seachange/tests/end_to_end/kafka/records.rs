@@ -5,7 +5,7 @@ use std::time::Duration;
 use machine::kafka::Code;
 
 use super::*;
-use crate::binary::app;
+use crate::binary::{app, caught_up};
 use crate::wait::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,7 +43,7 @@ async fn retry_at_new_leader_is_deduplicated() {
     }
     while values(leader.fetch(&fetch("c", 0)).await).len() > 1 {}
     cluster.restart(killed).await.unwrap();
-    let statuses = cluster.wait_until_equal(1, Duration::from_secs(60)).await.unwrap();
+    let statuses = caught_up(&cluster).await;
     assert!(statuses.iter().all(|status| status.digest == statuses[0].digest));
     let mut follower = Connection::to(&cluster, killed).await;
     assert_eq!(

@@ -263,9 +263,9 @@ async fn restored_clusters_do_not_depend_on_the_source() {
     let mut tiered = Tiered::in_directory(&["--backup-url", &continuous]).await;
     let (line, directory) = (tiered.line(), tiered.path("backup").display().to_string());
     line.ok(&["backup", "--to", &directory]);
-    let committed = line.json(&["status"])["committed"].as_u64();
+    let committed = line.read_index();
     until("the backup", || {
-        line.json(&["status"])["backup"]["index"].as_u64() >= committed
+        line.json(&["status"])["backup"]["index"].as_u64() >= Some(committed)
     })
     .await;
     tiered.cluster.stop_node(0).await.unwrap();

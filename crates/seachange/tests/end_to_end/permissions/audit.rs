@@ -1,10 +1,9 @@
 //! Rejected requests in the audit stream.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use super::{Secured, request, text};
+use crate::binary::caught_up;
 
 /// A principal that may write documents but may not change anything else.
 const WRITER: &str = "writer";
@@ -84,7 +83,7 @@ async fn rejections_are_recorded_as_in_0_2_0() {
     }
     node.admin("PUT", "/v1/access", &json!({"required": false})).await;
     // The released binary has applied every entry, with the same result.
-    let statuses = node.cluster.wait_until_equal(1, Duration::from_secs(60)).await.unwrap();
+    let statuses = caught_up(&node.cluster).await;
     assert_eq!(statuses[0].digest, statuses[1].digest);
     assert!(statuses.iter().all(|status| status.parked.is_none()), "{statuses:?}");
 }

@@ -16,7 +16,7 @@ use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, cluster};
+use crate::binary::{CommandLine, caught_up, cluster};
 use crate::served::NodeProcess;
 use crate::wait::{until, until_some};
 
@@ -258,9 +258,7 @@ async fn recovered_survivor_learns_of_missed_takeover() {
     let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
     at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
-    let status = blue.statuses().await;
-    let applied = status.iter().flatten().map(|status| status.applied).max().unwrap();
-    blue.wait_until_equal(applied, Duration::from_secs(10)).await.unwrap();
+    caught_up(&blue).await;
     blue.kill(2).unwrap();
     at_green.ok(&["migrate", "switch", "--from", &from]);
     blue.kill(0).unwrap();
