@@ -7,7 +7,7 @@ use client::wire::Verdict;
 use credentials::{Files, Purpose, TlsReloader};
 use environment::Environment;
 use parking_lot::Mutex;
-use seachange::cli::connection::{admin_at, metrics_of};
+use seachange::cli::connection::{admin_at, health_of, metrics_of};
 use seachange::cli::exit::Exit;
 use seachange::demo::local_cluster::LocalCluster;
 use seachange::demo::receiver::{self, Request, response};
@@ -347,8 +347,14 @@ async fn late_member_without_endpoints_enforces_deadlines() {
     let (cluster, line) = receiver.cluster(1).await;
     let flags = ["--join", cluster.nodes()[0].peer(), "--log-segment-bytes", "8388608"];
     let node = NodeProcess::start_with(&receiver.directory.path().join("data"), "late", &flags);
-    let leads = || line.run(&["members", "transfer-leadership", "late"]).code == 0;
-    until(&receiver.environment, "the transfer", leads).await;
+    // A node that has joined becomes ready once it votes.
+    poll(&receiver.environment, async || {
+        let health = health_of(node.http(), &receiver.environment).await;
+        let is_ready = health.as_ref().is_some_and(|health| health.ok);
+        is_ready.then_some(()).ok_or_else(|| format!("{health:?}"))
+    })
+    .await;
+    line.ok(&["members", "transfer-leadership", "late"]);
     let line = CommandLine::at(node.http().to_owned());
     call(&line, "late", json!({"within_ms": 200}));
     assert_eq!(result_of(&line, "late").await["gave_up"], "deadline");

@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
+use client::wire::MemberList;
 use environment::{Environment, Stream};
 use tokio::io::AsyncWriteExt;
 
 use crate::binary::{CommandLine, app, program, run, start_cluster};
-use crate::wait::until;
+use crate::wait::poll;
 
 const FILES_MAX: usize = 256;
 /// The number of ordinary slots under [`FILES_MAX`].
@@ -24,6 +25,17 @@ async fn fill(environment: &Environment, address: &str) -> Vec<Box<dyn Stream>> 
         held.push(stream);
     }
     held
+}
+
+/// Waits until the leader knows that every member has all committed entries.
+async fn until_acknowledged(line: &CommandLine, environment: &Environment) {
+    let index = line.read_index();
+    poll(environment, async || {
+        let list: MemberList = serde_json::from_value(line.json(&["members", "list"])).unwrap();
+        let is_known = list.members.iter().all(|member| member.matched >= Some(index));
+        is_known.then_some(()).ok_or_else(|| format!("{list:?}"))
+    })
+    .await;
 }
 
 fn words(command: &str) -> Vec<&str> {
@@ -89,17 +101,10 @@ async fn runbook_commands_work_through_a_follower() {
     ] {
         line.ok(&words(command));
     }
-    // The leader rejects a removal if a member is slow to respond to its probe.
-    let remove = ["members", "remove", other.name(), "--allow-degraded"];
-    until(&environment, "the removal", || {
-        let result = line.run(&remove);
-        assert!(
-            result.code == 0 || result.err.contains("no reachable quorum"),
-            "{result:?}"
-        );
-        result.code == 0
-    })
-    .await;
+    // The removal needs both remaining voters, and a leader counts only those from which it has heard recently.
+    until_acknowledged(&line, &environment).await;
+    let removal = line.run(&["members", "remove", other.name(), "--allow-degraded"]);
+    assert_eq!(removal.code, 0, "{removal:?}{}", cluster.log_ends());
     // These have nothing to act on. A refusal shows that the cluster has handled them.
     for command in [
         "entry skip 1 --reason none",

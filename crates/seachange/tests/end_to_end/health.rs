@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use client::health::{SAMPLE_SECONDS_MAX, response_time_max};
+use client::health::SAMPLE_SECONDS_MAX;
 use client::wire::{Code, HealthCode, HealthReport};
 use client::{Admin, Options};
 use environment::{Environment, real};
@@ -82,9 +82,8 @@ async fn route_answers_without_a_quorum() {
     let stop = format!("kill -STOP {}", cluster.nodes()[1].pid().unwrap());
     assert_eq!(run(Command::new("sh").args(["-c", &stop])).code, 0);
     await_findings(&admin, &[(HealthCode::NoLeader, None), b, c]).await;
-    let started = environment.clock.now();
+    // The client's deadline for this request is `response_time_max`.
     let overview = admin.health().await.unwrap().overview;
-    assert!(environment.clock.now() - started < response_time_max(None));
     assert_eq!((overview.leader, overview.may_fail), (None, None));
     cluster.kill(1).unwrap();
 }

@@ -2,10 +2,9 @@
 
 use client::wire::Member;
 
-use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::binary::{CommandLine, app, assert_mentions, caught_up, cluster};
 use crate::health::await_healthy_status;
 use crate::served::NodeProcess;
-use crate::wait::until_some;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_lost_member_restores_health() {
@@ -25,13 +24,8 @@ async fn removing_lost_member_restores_health() {
     cluster.kill(2).unwrap();
     assert_eq!(line.json(&["status"])["may_fail"], 0);
     assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
-    // The leader considers the node alive until it has missed several heartbeats.
-    let removed = until_some(&environment, "the removal", async || {
-        let result = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
-        assert!(result.code == 0 || result.err.contains("members_degrade"), "{result:?}");
-        (result.code == 0).then_some(result.out)
-    })
-    .await;
+    // The leader probes the node, so it need not wait for missed heartbeats.
+    let removed = line.ok(&["members", "remove", "c", "--reason", "its disk is gone"]);
     assert_mentions(&removed, &["a, b, c to a, b", "finalized"]);
     assert!(!line.ok(&["members", "list"]).contains(" c "));
     await_healthy_status(&line, &environment).await;
@@ -132,6 +126,8 @@ async fn cluster_recovers_from_one_of_three() {
         let open = format!("{{\"id\":\"{id}\",\"owner\":\"X\",\"balance\":5}}");
         line.ok(&["send", "ledger", "open", &open]);
     }
+    // The survivor need not have been part of the quorum that acknowledged the commands.
+    caught_up(&cluster).await;
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
     cluster.kill(0).unwrap();

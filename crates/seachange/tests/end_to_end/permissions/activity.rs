@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ADMIN, Secured, request};
-use crate::binary::cluster;
-use crate::binary::{app, program};
-use crate::wait;
+use crate::binary::{app, cluster, program, run};
 
 const HISTORY: &str = "/v1/activity/history";
 
@@ -63,14 +61,13 @@ async fn commands_are_recorded_by_outcome() {
         node.admin("POST", &format!("/v1/apps/ledger/{step}"), &Value::Null)
             .await;
     }
+    node.wait_until("/v1/apps", |list| list["apps"] == json!([])).await;
     let mut install = std::process::Command::new(program());
     install
         .args(["app", "install", "--at", node.cluster.nodes()[0].http()])
         .arg(app("ledger-1"))
         .env("SEACHANGE_TOKEN", node.tokens[ADMIN].trim());
-    wait::until(&environment::real::environment(), "the end of the purge", || {
-        install.output().unwrap().status.success()
-    })
-    .await;
+    let installed = run(&mut install);
+    assert_eq!(installed.code, 0, "{installed:?}");
     assert_eq!(node.get(path).await["lines"], json!([]));
 }
