@@ -37,6 +37,9 @@ mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;
+#[cfg(any(test, feature = "record-pins"))]
+#[path = "../../../testing/pins/mod.rs"]
+mod pins;
 
 pub use apply::skip::{ReasonTooLong, skip_in};
 pub use apps::Report;

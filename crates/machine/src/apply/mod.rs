@@ -8,7 +8,7 @@ mod read;
 pub(crate) mod requests;
 pub(crate) mod skip;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tracked;
 
 pub use crate::outcome::failure;
@@ -30,6 +30,10 @@ impl Machine {
     /// # Errors
     /// Returns [`Stop`]. After a park, the machine and the state are unchanged. After a halt, both are invalid.
     pub fn apply(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
+        #[cfg(any(test, feature = "record-pins"))]
+        if let Some(recording) = self.recorder.take() {
+            return recording.entry(self, index, payload, None, world);
+        }
         self.debug_check_next(index);
         let before = cfg!(debug_assertions).then(|| invariants::Progress::of(self));
         let result = if self.catalog.journals.is_empty() && !self.tracking.items.is_requested() {
@@ -171,6 +175,8 @@ impl Machine {
 
     /// Applies the Raft membership entry at `index`.
     pub fn apply_members(&mut self, index: Index, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
+        #[cfg(any(test, feature = "record-pins"))]
+        self.recorder.members(index, &voters, &learners);
         self.debug_check_next(index);
         let catalog = self.catalog_mut();
         catalog.voters = voters;

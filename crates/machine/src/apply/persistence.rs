@@ -47,6 +47,8 @@ impl Machine {
         if let Some((tables, digests)) = system_row(rows, TABLE_DIGESTS_KEY)? {
             (machine.tracking.tables, machine.tracking.digests) = (Arc::new(tables), digests);
         }
+        #[cfg(any(test, feature = "record-pins"))]
+        machine.recorder.loaded(rows, machine.catalog.table_next);
         Ok(machine)
     }
 

@@ -52,6 +52,10 @@ impl Machine {
         if let Some(reason) = self.level_unknown(world.level_max) {
             return Err(Stop::Park(reason));
         }
+        #[cfg(any(test, feature = "record-pins"))]
+        if let Some(recording) = self.recorder.take() {
+            return recording.entry(self, index, payload, Some((by, skip)), world);
+        }
         if skip.entry != index || by <= index {
             return Err(Stop::Halt(format!(
                 "entry {by} orders a skip of entry {}, but the order was applied to entry {index}",

@@ -171,8 +171,8 @@ kinds! {
 /// Assigns every field of a struct to the kinds of state that it stores. The pattern has no `..`, so it must be complete.
 /// An empty list marks a field that is declared separately, or that only caches other fields.
 macro_rules! fields {
-    ($name:ident { $($field:ident: [$($kind:ident),*],)* }) => {
-        const _: fn(&$name) -> &'static [StateKind] = |$name { $($field: _),* }| &[$($(StateKind::$kind,)*)*];
+    ($name:ident { $($(#[$condition:meta])? $field:ident: [$($kind:ident),*],)* }) => {
+        const _: fn(&$name) -> &'static [StateKind] = |$name { $($(#[$condition])? $field: _),* }| &[$($(StateKind::$kind,)*)*];
     };
 }
 
@@ -207,6 +207,8 @@ fields!(Machine {
     effects: [],
     unkeyed_commands: [],
     forced_unkeyed: [],
+    #[cfg(any(test, feature = "record-pins"))]
+    recorder: [],
 });
 
 fields!(Position {

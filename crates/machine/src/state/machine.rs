@@ -110,6 +110,8 @@ pub struct Machine {
     pub unkeyed_commands: Option<BTreeSet<usize>>,
     /// In the fork of a what-if replay, the commands that must draw predictable numbers for that reason.
     pub forced_unkeyed: BTreeSet<usize>,
+    #[cfg(any(test, feature = "record-pins"))]
+    pub(crate) recorder: crate::pins::recorder::Recorder,
 }
 
 impl Machine {

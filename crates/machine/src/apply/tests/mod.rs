@@ -282,8 +282,12 @@ impl Run {
     }
 
     fn of(cluster: ClusterId, level: Level) -> Run {
+        Run::on(Machine::default(), cluster, level)
+    }
+
+    fn on(machine: Machine, cluster: ClusterId, level: Level) -> Run {
         let mut run = Run {
-            machine: Machine::default(),
+            machine,
             rows: Rows::default(),
             notes: Notes::default(),
             time: 1000,
@@ -466,6 +470,18 @@ impl Run {
         let row = &self.rows.rows[&(id, key.as_bytes().to_vec())];
         format!("{} in shape {}", String::from_utf8_lossy(&row.document), row.shape)
     }
+}
+
+/// Installs an application and runs two commands, for the tests of the recorder.
+pub(crate) fn run_sample(recorder: crate::pins::recorder::Recorder) {
+    let machine = Machine {
+        recorder,
+        ..Machine::default()
+    };
+    let mut run = Run::on(machine, ClusterId(7), Level(1));
+    run.switched(1, 1, &[]);
+    run.outcome("put", "a one");
+    run.outcome("put", "a two");
 }
 
 fn register(nonce: u64, name: &str) -> RegisterNode {

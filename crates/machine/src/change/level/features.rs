@@ -191,12 +191,12 @@ features! {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::{Catalog, LEVEL_MAX};
 
     /// The level of the latest release.
-    const RELEASED: Level = Level(4);
+    pub(crate) const RELEASED: Level = Level(4);
 
     #[test]
     fn released_levels_keep_their_features() {

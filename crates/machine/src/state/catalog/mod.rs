@@ -399,7 +399,12 @@ impl Catalog {
 
     /// Returns whether the cluster's level includes `feature`.
     #[must_use]
+    #[cfg_attr(test, track_caller)]
     pub fn has(&self, feature: Feature) -> bool {
+        #[cfg(test)]
+        if crate::pins::inversion::is_inverted(std::panic::Location::caller()) {
+            return self.cluster.level < feature.level();
+        }
         self.cluster.level >= feature.level()
     }
 
