@@ -66,7 +66,7 @@ pub use change::level::{NextLevel, next_level};
 pub use change::model::blocker::{Blocker, BlockerKind};
 pub use change::model::history::{ChangeEvent, ChangeEventKind, Trigger};
 pub use change::model::record::{Change, Raise, Readiness, Stage, Subject, Upgrade};
-pub use command::context::timer_version::{TIMER_VERSION_PREFIX, timer_command};
+pub use command::timers::version::{TIMER_VERSION_PREFIX, timer_command};
 pub use command::transform::{TransformError, compiles, transform};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::callers::Attributed;

@@ -4,11 +4,11 @@
 //! that switches the version, so it cannot be lost if the node that requested the change fails.
 
 use crate::change::dispatch;
-use crate::command::context::{CommandContext, Tables};
-use crate::command::run::WriteOrigin;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::{self, Items};
-use crate::{Body, Catalog, ChangeStep, Context, Contract, Decision, Feature, Index, Misuse, Step, Stop, TIMERS};
+use crate::{Body, Catalog, ChangeStep, Contract, Decision, Feature, Index, Misuse, Step, Stop, TIMERS};
 
 const APPLICATION: &str = "documents";
 
@@ -91,13 +91,13 @@ impl Machine {
         let Some(timers) = config.and_then(|config| json::member(config, TIMERS)) else {
             return Ok(());
         };
-        let (time, seed) = (self.position.time, (index.0, 0));
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, seed);
+        let origin = WriteOrigin::of_entry(WriteCause::ConfiguredTimers, index);
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, self.position.time);
         for timer in Items::of(timers) {
             let Some(key) = json::text(timer.name) else { continue };
             let set = match json::value(timer.value) {
-                b"null" => context.delete(TIMERS, &key),
-                timer => context.put(TIMERS, &key, timer),
+                b"null" => path.delete(TIMERS, &key),
+                timer => path.put(TIMERS, &key, timer),
             };
             match set {
                 // Ignore an invalid timer. Only a manually edited manifest can contain one, and the new version is
@@ -106,12 +106,7 @@ impl Machine {
                 Err(Misuse::Stop(stop)) => return Err(stop),
             }
         }
-        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
-        let author = WriteOrigin {
-            index,
-            position: 0,
-            command: "switch",
-        };
-        self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)
+        let mut writes = path.finish_batch()?;
+        self.commit(&mut writes, &origin, &tables, world.txn)
     }
 }

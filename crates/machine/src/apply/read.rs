@@ -1,8 +1,9 @@
 //! Gets, scans and application queries, as of the applied index.
 
-use crate::command::context::random::Entropy;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::context::{CommandContext, Entropy};
 use crate::command::run::trap_failure;
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::{
     Applications, Call, CallError, CallOutcome, Context, EXPIRY, Machine, Misuse, Read, ReadError, ReadValue,
     StateRead, TIMERS, TimeMs, limits,
@@ -81,16 +82,16 @@ impl Machine {
             | Read::Query { .. }
             | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
         };
-        let context = CommandContext::reading(&tables, state, converter, self.time(), self.applied());
+        let mut path = WritePath::read_only(&tables, state, converter, self.time(), self.applied());
         let entropy = random.map_or(Entropy::Secret, Entropy::Node);
-        let mut context = context.expiring_at(now).with_entropy(entropy);
-        let mut value = self.read_in(&mut context, application, read, state, applications);
-        if context.has_skipped_too_much() {
+        path.buffer.hide_expired_at(now);
+        let mut value = self.read_in(&mut path, entropy, application, read, state, applications);
+        if path.buffer.has_skipped_too_much() {
             let reason = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
             value = Err(ReadError::Unavailable(reason.to_owned()));
         }
-        let is_ahead_of_log = context.is_ahead_of_log();
-        drop(context);
+        let is_ahead_of_log = path.buffer.is_ahead_of_log();
+        drop(path);
         applications.end_entry();
         converter.end_entry();
         (value, is_ahead_of_log)
@@ -138,17 +139,21 @@ impl Machine {
 
     fn read_in(
         &self,
-        context: &mut CommandContext<'_>,
+        path: &mut WritePath<'_>,
+        entropy: Entropy<'_>,
         application: &str,
         read: &Read,
         state: &dyn StateRead,
         applications: &mut dyn Applications,
     ) -> Result<ReadValue, ReadError> {
-        let tables = context.tables();
+        let tables = path.buffer.tables;
         match read {
             Read::Get { table, key, .. } => {
                 require(tables, application, table)?;
-                context.get(table, key).map(ReadValue::Document).map_err(read_misuse)
+                CommandContext::query(path, entropy)
+                    .get(table, key)
+                    .map(ReadValue::Document)
+                    .map_err(read_misuse)
             }
             Read::Scan {
                 table,
@@ -160,14 +165,14 @@ impl Machine {
             } => {
                 require(tables, application, table)?;
                 let limit = (*limit).min(limits::SCAN_ROWS_MAX);
-                let page = context.scan_page(table, start, end.as_deref(), limit, *reverse);
+                let page = path.scan_page(table, start, end.as_deref(), limit, *reverse);
                 let (pairs, more) = page.map_err(read_misuse)?;
                 Ok(ReadValue::Pairs { pairs, more })
             }
             Read::InLayout { .. } | Read::RequestKey { .. } => self.read_without_application(read, state),
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
             Read::Remainders { request, .. } => {
-                let page = crate::tables::remainders::serve(&self.catalog, state, context, request);
+                let page = crate::tables::remainders::serve(&self.catalog, state, path, request);
                 Ok(ReadValue::Remainders(Box::new(page.map_err(read_misuse)?)))
             }
             Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
@@ -179,7 +184,12 @@ impl Machine {
                     });
                 }
                 let call = Call::Query { query, payload };
-                match applications.call(manifest, &tables.version.code, call, context) {
+                match applications.call(
+                    manifest,
+                    &tables.version.code,
+                    call,
+                    &mut CommandContext::query(path, entropy),
+                ) {
                     Ok(CallOutcome::Done(reply)) => Ok(ReadValue::Reply(reply)),
                     Ok(CallOutcome::Refused(reason)) => Ok(ReadValue::Refused(reason)),
                     Ok(CallOutcome::Trapped(trap)) => Err(match trap_failure(trap, true) {

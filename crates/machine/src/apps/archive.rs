@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::plan::forget_contract;
-use crate::command::run::replace_row;
 use crate::log::codec::{Codec, Error, Reader};
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::state::system::ARCHIVE_TABLE;
 use crate::tables::model::indexes::bounds;

@@ -2,8 +2,8 @@
 
 use super::steps;
 use crate::change::lifecycle;
-use crate::command::context::Tables;
 use crate::command::run::{CommandPosition, Keep, required_upcasts};
+use crate::command::tables::Tables;
 use crate::log::codec::Codec;
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};

@@ -105,8 +105,8 @@ impl Catalog {
         let is_transform = |name: &str| name == TRANSFORM;
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
         first.into_iter().chain(others).flat_map(move |(name, application)| {
-            let remaining = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade.to);
-            let is_needed = move |number: Version| remaining == Some(number) || !self.is_retired(name, number);
+            let upcoming = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade.to);
+            let is_needed = move |number: Version| upcoming == Some(number) || !self.is_retired(name, number);
             let versions = application.versions.iter();
             let needed = versions.filter(move |(number, _)| is_needed(**number));
             needed.map(|(_, version)| version)
@@ -142,11 +142,11 @@ impl Catalog {
         candidate: Option<&ApplicationVersion>,
     ) -> BTreeSet<Shape> {
         let shape_of = |manifest: &Manifest| self.spec_in(manifest, table).map(|spec| spec.shape);
-        let remaining = candidate.and_then(|version| shape_of(&version.manifest));
+        let upcoming = candidate.and_then(|version| shape_of(&version.manifest));
         let conversion = self.conversions.get(name).and_then(|tables| tables.get(table));
         // A finished conversion left every row in its target shape, and only the active version has written since.
         let whole = conversion.filter(|conversion| conversion.done.is_some() && conversion.failed == 0);
-        let mut shapes: BTreeSet<Shape> = remaining.into_iter().collect();
+        let mut shapes: BTreeSet<Shape> = upcoming.into_iter().collect();
         if let Some(conversion) = whole {
             shapes.insert(conversion.to);
             let active = self.active_version(name);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::context::Tables;
+use crate::command::tables::Tables;
 use crate::tables::model::schema::{Compatibility, compare};
 use crate::tables::{moves, steps};
 use crate::{

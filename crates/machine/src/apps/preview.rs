@@ -368,8 +368,8 @@ fn report_redeclared_tables(
     let (after, moved) = (&plan.manifest, moves::performed(catalog, plan, safeguards));
     let name = &after.application;
     let now = catalog.applications.get(name).map(|application| &application.tables);
-    let remaining = after.tables.iter().map(|table| &table.name);
-    let unnamed = remaining.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
+    let declared = after.tables.iter().map(|table| &table.name);
+    let unnamed = declared.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
     let unnamed = unnamed.filter(|table| {
         moved.iter().all(|one| one.to != **table) && !steps::plan::fills(catalog, plan, safeguards, table)
     });

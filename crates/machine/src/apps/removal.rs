@@ -178,12 +178,12 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
     };
     let application = catalog.applications.get(name);
     let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.was_ever_active(*version));
-    let remaining = catalog
+    let installing = catalog
         .upcoming_change(name)
         .or_else(|| catalog.running_change(name))
         .filter(|_| !programs.iter().any(has_answered));
     let purge = format!("seachange app purge {name} --permanent");
-    let remedy = match (remaining, catalog.removed.get(name)) {
+    let remedy = match (installing, catalog.removed.get(name)) {
         (Some((change, ..)), _) => format!("change {change} would install them: abort it first"),
         (None, Some(removed)) => format!(
             "{name} was removed by entry {}, but its programs are retained with its events until it is purged: {purge}",

@@ -12,7 +12,7 @@ mod transfer;
 use bytes::Bytes;
 
 use self::model::rows::{self, CALL_TABLE};
-use crate::command::run::replace_row;
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::{Row, Stop};
 

@@ -1,6 +1,6 @@
 //! Internal commands, which timers and the results of calls can run, and clients cannot send.
 
-use super::context::Tables;
+use crate::command::tables::Tables;
 use crate::{Catalog, Failure, FailureCode, RequestView};
 
 /// The source of a command.

@@ -2,23 +2,21 @@
 
 use bytes::Bytes;
 
-use super::context::random::Entropy;
-use super::context::{CommandContext, Indexing, Tables};
 use super::internal::{Origin, was_internal};
+use crate::command::context::{CommandContext, Entropy};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::entry::RequestView;
 use crate::outcome::failure::FailedUpcast;
-use crate::state::effects::{Effects, EventData, Writes};
+use crate::state::digested_rows::replace_row;
+use crate::state::effects::{Effects, EventData};
 use crate::state::machine::{Machine, World};
 use crate::state::sessions::{RequestHash, SessionLookup};
-use crate::tables::model::timers::next_due;
 use crate::{
-    ANONYMOUS, Action, Applications, Call, CallOutcome, Caller, Cause, ChangeId, EVENT_VERSION_FIRST, EventView,
-    Failure, Feature, IdempotencyKey, Index, Misuse, Offset, Outcome, Reply, Right, Row, RowHash, StateDigest,
-    StateError, StateTxn, Stop, TRANSFORM, TableId, TimeMs, TransformError, TransformFailure, Trap, Upcast,
+    ANONYMOUS, Action, Applications, Call, CallOutcome, Caller, Cause, ChangeId, EventView, Failure, Feature,
+    IdempotencyKey, Index, Misuse, Offset, Outcome, Reply, Right, StateRead, StateTxn, Stop, TRANSFORM, TableId,
+    TimeMs, TransformError, TransformFailure, Trap, Upcast,
 };
-
-/// The granularity of a table's last-write time.
-const HOUR_MS: u64 = 3_600_000;
 
 /// Whether the effects of a successful command are stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,14 +25,6 @@ pub(crate) enum Keep {
     Effects,
     /// Discard them, because only the outcome is needed.
     Nothing,
-}
-
-/// Identifies the command that made a write.
-pub(crate) struct WriteOrigin<'a> {
-    pub(crate) index: Index,
-    /// The command's position within the entry.
-    pub(crate) position: usize,
-    pub(crate) command: &'a str,
 }
 
 /// The result of a command, before its effects reach the state.
@@ -68,13 +58,13 @@ impl Machine {
 
     /// Checks that all code that a command of this application can call is available on this node.
     pub(crate) fn require_code_of(&self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
-        let remaining = self
+        let upcoming = self
             .catalog
             .filled_for(name)
             .into_iter()
             .chain(self.catalog.checked_for(name))
             .chain(self.catalog.moved_by(name));
-        for version in self.catalog.retained_versions(name).chain(remaining) {
+        for version in self.catalog.retained_versions(name).chain(upcoming) {
             world
                 .applications
                 .ready(&version.manifest, &version.code)
@@ -255,42 +245,37 @@ impl Machine {
             version,
             payload,
         };
-        let seed = (index.0, position as u64);
-        let read = &*world.txn;
-        let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed)
-            .expiring_at(self.expired_until())
-            .with(std::mem::take(&mut self.effects))
-            .with_entropy(self.entropy_at(position))
-            .sent_by(&request.caller);
+        let origin = WriteOrigin {
+            cause: WriteCause::Command(request.command),
+            index,
+            position,
+        };
+        let mut path = self.command_path(&origin, tables, request, &*world.txn, world.converter);
+        path.buffer.swap_effects(&mut self.effects);
+        let mut context = CommandContext::command(&mut path, position as u64, self.entropy_at(position));
         let mut outcome = world
             .applications
             .call(manifest, &tables.version.code, call, &mut context)?;
-        context.index(&mut outcome);
-        let indexing = context.take_indexing();
-        let mut effects = context.into_effects();
+        path.finish_call(&mut outcome);
+        let mut writes = path.take_writes();
+        drop(path);
         if let Some(unkeyed) = &mut self.unkeyed_commands {
-            unkeyed.extend(effects.has_predictable_numbers.then_some(position));
+            unkeyed.extend(writes.effects.has_predictable_numbers.then_some(position));
         }
         let outcome = command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?;
         if keep == Keep::Effects {
             if self.rehearsing {
                 let played = CommandResult {
                     outcome: &outcome,
-                    effects: &effects,
+                    effects: &writes.effects,
                 };
                 self.rehearse(request, at, tables, &played, world);
             }
             if let Outcome::Applied(_) = outcome {
-                let command = request.command;
-                let author = WriteOrigin {
-                    index,
-                    position,
-                    command,
-                };
-                self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
+                self.commit(&mut writes, &origin, tables, world.txn)?;
             }
         }
-        self.effects = effects.cleared();
+        self.effects = writes.effects.cleared();
         Ok(outcome)
     }
 
@@ -302,84 +287,20 @@ impl Machine {
         }
     }
 
-    /// Commits all writes and events of a successful call to the state.
-    pub(crate) fn commit_effects(
-        &mut self,
-        effects: &mut Effects,
-        indexing: Option<Box<Indexing>>,
-        tables: &Tables<'_>,
-        author: &WriteOrigin<'_>,
-        txn: &mut dyn StateTxn,
-    ) -> Result<(), Stop> {
-        // Most clusters have no feeds.
-        let changes = if self.catalog.feeds.is_empty() {
-            None
-        } else {
-            Some(self.row_changes(effects, tables, author, txn)?)
-        };
-        let (until, tables_now) = &self.recently_written;
-        let is_known = self.position.time < *until && effects.writes.are_in(tables_now);
-        if !is_known && self.catalog.has(Feature::TableUse) {
-            self.record_written(&effects.writes);
-        }
-        let (digest, is_importing) = (&mut self.position.digest, self.is_importing);
-        if let Some(indexing) = &indexing {
-            for (table, key) in &indexing.recreated {
-                replace_row(digest, txn, *table, key, None)?;
-            }
-        }
-        effects.writes.take(|table, key, row| {
-            // An imported row is history. Its calls have been sent by the source, or are still pending there.
-            if is_importing && table == crate::calls::model::rows::CALL_TABLE {
-                return Ok(());
-            }
-            replace_row(digest, txn, table, key, row)
-        })?;
-        let contract = (!effects.events.is_empty()).then(|| tables.contract()).flatten();
-        let promised = contract.map(|contract| &contract.events);
-        for (position, (key, value)) in effects.events.iter() {
-            let stream = &tables.version.manifest.streams[position];
-            let version = promised.map_or(EVENT_VERSION_FIRST, |events| events.version_of(stream));
-            self.emit(stream, (key, value), version, txn);
-        }
-        if let Some(changes) = changes {
-            for (stream, key, value) in changes {
-                self.emit(&stream, (Some(&key), &value), EVENT_VERSION_FIRST, txn);
-            }
-        }
-        let Some(indexing) = indexing else {
-            return Ok(());
-        };
-        if indexing.timers {
-            self.timer_next = next_due(&*txn)?;
-        }
-        if indexing.calls {
-            self.calls = crate::calls::model::State::load(&*txn)?.into();
-        }
-        if indexing.has_emptied_store {
-            self.remove_idle_stores(&tables.version.manifest.application, &*txn)?;
-        }
-        self.record_violations(&tables.version.manifest.application, *indexing);
-        Ok(())
-    }
-
-    /// Records the hour of each table's last write in the catalog. `recently_written` only caches which tables are
-    /// already recorded for this hour.
-    #[cold]
-    fn record_written(&mut self, writes: &Writes) {
-        let hour = TimeMs(self.position.time.0 / HOUR_MS * HOUR_MS);
-        if self.position.time >= self.recently_written.0 {
-            self.recently_written = (TimeMs(hour.0 + HOUR_MS), Vec::new());
-        }
-        for table in writes.tables() {
-            if self.recently_written.1.contains(&table) {
-                continue;
-            }
-            self.recently_written.1.push(table);
-            if self.catalog.written.get(&table) != Some(&hour) {
-                self.catalog_mut().written.insert(table, hour);
-            }
-        }
+    /// Returns the write path of a request's command.
+    #[inline]
+    pub(crate) fn command_path<'a>(
+        &self,
+        origin: &WriteOrigin<'_>,
+        tables: &'a Tables<'a>,
+        request: &'a RequestView<'_>,
+        state: &'a dyn StateRead,
+        converter: &'a mut dyn Applications,
+    ) -> WritePath<'a> {
+        let mut path = WritePath::new(origin, tables, state, converter, self.position.time);
+        path.buffer.hide_expired_at(self.expired_until());
+        path.buffer.caller = request.caller.as_deref();
+        path
     }
 
     /// Appends an event to a stream, and includes it in the digest.
@@ -430,25 +351,6 @@ impl Machine {
         }
         Ok(keys.len())
     }
-}
-
-/// Replaces a row in the state and updates the digest. Deletes the row if `row` is `None`.
-pub(crate) fn replace_row(
-    digest: &mut StateDigest,
-    txn: &mut dyn StateTxn,
-    table: TableId,
-    key: &[u8],
-    row: Option<Row>,
-) -> Result<(), StateError> {
-    let row = row.map(|row| {
-        let hash = RowHash::of(table, key, &row);
-        (row, hash)
-    });
-    let added = row.as_ref().map(|(_, hash)| *hash);
-    let removed = txn.replace(table, key, row)?;
-    added.into_iter().for_each(|hash| digest.add(hash));
-    removed.into_iter().for_each(|hash| digest.remove(hash));
-    Ok(())
 }
 
 /// Converts a call's outcome to a command's outcome. See [`trap_failure`] for `include_panic_message`.

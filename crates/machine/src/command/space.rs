@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::context::{CommandContext, Tables};
-use super::run::{WriteOrigin, required_upcasts, upcast_payload};
+use super::run::{required_upcasts, upcast_payload};
+use crate::command::context::{CommandContext, Entropy};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin};
 use crate::log::entry::RequestView;
 use crate::state::effects::Effects;
 use crate::{Applications, Call, CallOutcome, Machine, Request, Row, StateError, StateRead, TableId};
@@ -49,11 +51,7 @@ impl Machine {
         let Some(effects) = effects.filter(|effects| effects.writes.all().any(|(_, _, row)| row.is_none())) else {
             return false;
         };
-        let origin = WriteOrigin {
-            index: self.applied().next(),
-            position: 0,
-            command: request.command,
-        };
+        let origin = self.next_origin(&request);
         let sizes = self.row_changes(&effects, &tables, &origin, state).and_then(|changes| {
             let (added, removed) = sizes(&effects, deleted, state)?;
             Ok((
@@ -66,6 +64,10 @@ impl Machine {
             ))
         });
         sizes.is_ok_and(|(added, removed)| added == 0 || added < removed)
+    }
+
+    fn next_origin<'r>(&self, request: &RequestView<'r>) -> WriteOrigin<'r> {
+        WriteOrigin::of_entry(WriteCause::Command(request.command), self.applied().next())
     }
 
     fn effects_of(
@@ -84,24 +86,19 @@ impl Machine {
             .map_or((request.version, request.payload), |(version, payload)| {
                 (*version, &payload[..])
             });
-        let (call, index) = (
-            Call::Apply {
-                command: request.command,
-                version,
-                payload,
-            },
-            self.applied().next(),
-        );
+        let call = Call::Apply {
+            command: request.command,
+            version,
+            payload,
+        };
+        let mut path = self.command_path(&self.next_origin(request), tables, request, state, converter);
         // No entry has this position, so the result reveals nothing about the random numbers of a later command.
-        let mut context =
-            CommandContext::writing(tables, state, converter, self.position.time, index, (index.0, u64::MAX))
-                .expiring_at(self.expired_until())
-                .sent_by(&request.caller);
+        let mut context = CommandContext::command(&mut path, u64::MAX, Entropy::Secret);
         let mut outcome = applications
             .call(&tables.version.manifest, &tables.version.code, call, &mut context)
             .ok()?;
-        context.index(&mut outcome);
-        matches!(outcome, CallOutcome::Done(_)).then(|| context.into_effects())
+        path.finish_call(&mut outcome);
+        matches!(outcome, CallOutcome::Done(_)).then(|| path.take_writes().effects)
     }
 }
 

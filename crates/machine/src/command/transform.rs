@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::context::NoContext;
+use super::buffer::NoContext;
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Misuse, Stop, TRANSFORM, TransformFailure, Trap, limits,
 };

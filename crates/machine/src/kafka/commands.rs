@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 
 use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
-use crate::command::context::Tables;
 use crate::command::run::required_upcasts;
+use crate::command::tables::Tables;
 use crate::tables::model::json::quoted;
 use crate::{Caller, EVENT_VERSION_FIRST, Failure, Offset, Outcome, Reply, RequestView};
 

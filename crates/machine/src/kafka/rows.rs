@@ -9,8 +9,8 @@ use smallvec::SmallVec;
 use super::ApplyContext;
 use super::model::state::State;
 use super::model::transaction::Transaction;
-use crate::command::run::replace_row;
 use crate::log::codec::Codec;
+use crate::state::digested_rows::replace_row;
 use crate::state::system::{KAFKA_TABLE, decode};
 use crate::{Row, RowHash, RowSummary, SharedMap, StateError, StateRead, TableId, limits};
 

@@ -4,7 +4,7 @@
 
 mod applied_moves;
 mod dropped_tables;
-mod move_expiry;
+pub(crate) mod move_expiry;
 mod partial_rows;
 mod warnings;
 

@@ -1,6 +1,6 @@
 //! Validation of migration plans.
 
-use crate::command::context::Tables;
+use crate::command::tables::Tables;
 use crate::{ApplicationVersion, Catalog, ClusterId, Migration, MigrationTable, PlanMigration, limits};
 
 /// Validates the plan of a migration that reads feeds, or of an import. The error is a human-readable reason.

@@ -5,17 +5,16 @@ use bytes::Bytes;
 
 use super::model::import::ImportResult;
 use super::settle;
-use crate::command::context::{CommandContext, Tables};
-use crate::command::run::{WriteOrigin, command_outcome};
+use crate::command::imports::Imports;
+use crate::command::run::command_outcome;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::{
     CallOutcome, ChangeId, Decision, ImportRows, ImportedRow, Index, MigrationTable, Misuse, Outcome, Reply,
     RequestView, RowViolation, Stop, TRANSFORM, TableProgress, Trap, Unconverted, refused,
 };
-
-/// The command name that a table's feed reports for imported rows.
-pub(super) const MIGRATE: &str = "migrate";
 
 /// Returns the message for an outcome that did not import its row.
 fn failure_message(outcome: &Outcome) -> String {
@@ -141,24 +140,29 @@ impl Machine {
         if !spec.command.is_empty() {
             return self.send_row(index, position, tables, spec, row, world);
         }
-        let seed = (index.0, position as u64);
-        let read = &*world.txn;
-        let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
-        let (taken, mut outcome) = match context.import_row(spec, row) {
+        let origin = WriteOrigin {
+            cause: WriteCause::Import,
+            index,
+            position,
+        };
+        let mut imports = Imports::new(WritePath::new(
+            &origin,
+            tables,
+            &*world.txn,
+            world.converter,
+            self.position.time,
+        ));
+        let (taken, mut outcome) = match imports.import_row(spec, row) {
             Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
             Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
         };
-        context.index(&mut outcome);
-        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
+        let mut path = imports.into_path();
+        path.finish_call(&mut outcome);
+        let mut writes = path.take_writes();
+        drop(path);
         match command_outcome(outcome, true)? {
             Outcome::Applied(_) => {
-                let command = MIGRATE;
-                let author = WriteOrigin {
-                    index,
-                    position,
-                    command,
-                };
-                self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
+                self.commit(&mut writes, &origin, tables, world.txn)?;
                 Ok(Ok(taken))
             }
             outcome => Ok(Err(failure_message(&outcome))),
@@ -176,10 +180,9 @@ impl Machine {
         row: &ImportedRow,
         world: &mut World<'_>,
     ) -> Result<Result<ImportResult, String>, Stop> {
-        let read = &*world.txn;
-        let seed = (index.0, position as u64);
-        let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
-        let payload = match context.payload_of(spec, row) {
+        let path = WritePath::read_only(tables, &*world.txn, world.converter, self.position.time, index);
+        let payload = Imports::new(path).payload_of(spec, row);
+        let payload = match payload {
             Ok(Some(payload)) => payload,
             Ok(None) => return Ok(Ok(ImportResult::LeftOut)),
             Err(Misuse::Stop(stop)) => return Err(stop),

@@ -4,8 +4,8 @@ use super::model::{
     BY_TIME, Record, SUMMARY_KEY, Summary, TABLE, id_key, load_record, number_in, numbers_of, record_key, time_in,
     time_key,
 };
-use crate::command::run::replace_row;
 use crate::log::codec::Codec;
+use crate::state::digested_rows::replace_row;
 use crate::{Machine, Row, StateError, StateTxn};
 
 impl Machine {

@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 pub(crate) mod checkpoint_meta;
 pub(crate) mod comparison;
+pub(crate) mod digested_rows;
 pub(crate) mod effects;
 pub(crate) mod machine;
 pub(crate) mod restore;

@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 
-use crate::command::context::{Tables, expiry_time};
-use crate::command::run::WriteOrigin;
+use crate::command::buffer::expiry_time;
+use crate::command::tables::Tables;
+use crate::command::write_path::WriteOrigin;
 use crate::log::codec::{Codec, Error, Reader};
 use crate::state::effects::Effects;
 use crate::state::machine::Machine;
@@ -130,7 +131,7 @@ impl Machine {
         &self,
         effects: &Effects,
         tables: &Tables<'_>,
-        author: &WriteOrigin<'_>,
+        origin: &WriteOrigin<'_>,
         state: &dyn StateRead,
     ) -> Result<Vec<(String, Bytes, Vec<u8>)>, StateError> {
         let application = &tables.version.manifest.application;
@@ -173,9 +174,9 @@ impl Machine {
                 row.as_ref().and(expiry_of(timer.and_then(Option::as_ref)))
             });
             let change = RowChange {
-                index: author.index,
-                position: author.position as u64,
-                command: author.command.to_owned(),
+                index: origin.index,
+                position: origin.position as u64,
+                command: origin.cause.command().to_owned(),
                 shape: row.as_ref().map_or(Shape(0), |row| row.shape),
                 document: row.map(|row| row.document),
                 expires_at,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::model::{READY_KEY, Report, Segment, Stage, State, Step, UploadRow};
-use crate::command::run::replace_row;
 use crate::log::codec::Codec;
+use crate::state::digested_rows::replace_row;
 use crate::state::system::TIERING_TABLE;
 use crate::{Decision, Index, Machine, Offset, Row, StateError, Stop, World, limits, refused};
 

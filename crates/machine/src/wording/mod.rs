@@ -137,9 +137,10 @@ mod tests {
     use super::*;
 
     /// The files that format frozen messages.
-    const SOURCES: [&str; 14] = [
-        include_str!("../command/context/import/mod.rs"),
-        include_str!("../command/context/moves/mod.rs"),
+    const SOURCES: [&str; 15] = [
+        include_str!("../command/imports/mod.rs"),
+        include_str!("../command/moves/mod.rs"),
+        include_str!("../command/move_groups/programs.rs"),
         include_str!("../outcome/failure/words.rs"),
         include_str!("../apps/model/breaks.rs"),
         include_str!("../apps/model/rehearsal.rs"),

@@ -4,7 +4,9 @@ use proptest::prelude::*;
 
 use super::migration_fixtures::{MockJq, from_version, install_notes, plan, split, table, with_rules};
 use super::*;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::imports::Imports;
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::limits::{LOOKUPS_MAX, MAPPED_ROWS_MAX, MAPPING_BYTES_MAX};
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{Lookup, MappedRow, MappedTable, Mapping, PatchedRow, TableMapping};
@@ -24,16 +26,16 @@ fn level_3() -> Run {
     Run::with_transform_at(Level(3))
 }
 
-fn with_context<T>(run: &Run, act: impl FnOnce(&mut CommandContext<'_>) -> T) -> T {
+fn with_context<T>(run: &Run, act: impl FnOnce(&mut Imports<'_>) -> T) -> T {
     let tables = Tables::of(run.machine.catalog(), "notes").unwrap();
     let mut applications = MockJq(literals);
-    act(&mut CommandContext::reading(
+    act(&mut Imports::new(WritePath::read_only(
         &tables,
         &run.rows,
         &mut applications,
         TimeMs(0),
         Index(0),
-    ))
+    )))
 }
 
 fn image(document: &str) -> RowImage {

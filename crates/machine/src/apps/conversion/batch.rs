@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::next_batch;
-use crate::command::context::{CommandContext, Indexing, RowId, Tables};
-use crate::command::run::replace_row;
+use crate::command::buffer::RowId;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
-use crate::state::effects::Effects;
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, Stop, TableId, limits, refused};
 
@@ -19,10 +20,6 @@ struct Converted {
     examined: u64,
     /// The key of the last examined row.
     last: Option<Bytes>,
-    /// The resulting index updates. Another version's converter may have produced the existing entries.
-    indexing: Option<Box<Indexing>>,
-    /// The writes of those index updates.
-    effects: Effects,
 }
 
 impl Machine {
@@ -46,13 +43,18 @@ impl Machine {
         };
         let found = self.scan_batch((id, 0), &*world.txn, id, &convert.after, convert.rows)?;
         let all = found.rows.len();
-        let converted = self.convert_batch(&tables, id, index, convert, found.rows, world)?;
+        let origin = WriteOrigin::of_entry(WriteCause::Conversion, index);
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, self.position.time);
+        let converted = convert_batch(&mut path, id, convert, found.rows)?;
+        let mut writes = path.finish_batch()?;
+        world.converter.end_entry();
         let (examined, count) = (converted.examined, converted.rows.len() as u64);
         let more = found.more || examined < all as u64;
+        // The buffer has the stored rows, from which it updates their remainders, so these are written separately.
         for (key, row) in converted.rows {
             replace_row(&mut self.position.digest, world.txn, id, &key, Some(row))?;
         }
-        self.commit_indexing(name, converted.indexing, converted.effects, world)?;
+        self.commit(&mut writes, &origin, &tables, world.txn)?;
         let time = self.position.time;
         let known = self.catalog_mut().conversions.get_mut(name);
         if let Some(conversion) = known.and_then(|conversions| conversions.get_mut(&convert.table)) {
@@ -77,47 +79,42 @@ impl Machine {
         }
         Ok(Decision::Done { index })
     }
+}
 
-    /// Converts those rows that are not in the target shape yet.
-    fn convert_batch(
-        &self,
-        tables: &Tables<'_>,
-        id: TableId,
-        index: Index,
-        convert: &ConvertRows,
-        rows: Vec<(Bytes, Row)>,
-        world: &mut World<'_>,
-    ) -> Result<Converted, Stop> {
-        let time = self.position.time;
-        let mut context = CommandContext::writing(tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        let mut converted = Converted::default();
-        let mut bytes = 0;
-        for (key, row) in rows {
-            if bytes >= limits::CONVERT_BYTES_MAX {
-                break;
-            }
-            converted.examined += 1;
-            converted.last = Some(key.clone());
-            let at = RowId::new(&convert.table, id, &key);
-            let is_current = row.shape == convert.to;
-            // A row that is already converted can still have a remainder that the finalization has discarded.
-            let row = context
-                .in_shape(at, &row, convert.to)
-                .map(|it| Row::new(convert.to, it));
-            match row.and_then(|row| context.rebase(at, &row, None).map(|()| row)) {
-                Ok(_) if is_current => {}
-                Ok(row) => {
-                    bytes += row.document.len();
-                    context.reindex_row(id, &key, &row)?;
-                    converted.rows.push((key, row));
-                }
-                Err(Misuse::Failed(failure)) => converted.failed.push((key, failure)),
-                Err(Misuse::Stop(stop)) => return Err(stop),
-            }
+/// Converts those rows that are not in the target shape yet. Updates their index entries, which another version's converter
+/// may have produced.
+fn convert_batch(
+    path: &mut WritePath<'_>,
+    id: TableId,
+    convert: &ConvertRows,
+    rows: Vec<(Bytes, Row)>,
+) -> Result<Converted, Stop> {
+    let mut converted = Converted::default();
+    let mut bytes = 0;
+    for (key, row) in rows {
+        if bytes >= limits::CONVERT_BYTES_MAX {
+            break;
         }
-        converted.indexing = context.take_indexing();
-        converted.effects = context.into_effects();
-        world.converter.end_entry();
-        Ok(converted)
+        converted.examined += 1;
+        converted.last = Some(key.clone());
+        let at = RowId::new(&convert.table, id, &key);
+        let is_current = row.shape == convert.to;
+        // A row that is already converted can still have a remainder that the finalization has discarded.
+        let row = path
+            .remainders
+            .in_shape(&mut path.buffer, at, &row, convert.to)
+            .map(|it| Row::new(convert.to, it));
+        match row.and_then(|row| path.remainders.rebase(&mut path.buffer, at, &row, None).map(|()| row)) {
+            Ok(_) if is_current => {}
+            Ok(row) => {
+                bytes += row.document.len();
+                path.indexes
+                    .reindex_row(&mut path.buffer, &mut path.remainders, &mut path.checks, id, &key, &row)?;
+                converted.rows.push((key, row));
+            }
+            Err(Misuse::Failed(failure)) => converted.failed.push((key, failure)),
+            Err(Misuse::Stop(stop)) => return Err(stop),
+        }
     }
+    Ok(converted)
 }

@@ -6,9 +6,11 @@ use bytes::Bytes;
 
 use super::schedule::schedules;
 use crate::apps::contract::events::apply_downcasts;
-use crate::command::context::random::Entropy;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::buffer::RowBuffer;
+use crate::command::context::{CommandContext, Entropy};
 use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts, upcast_payload};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin};
 use crate::limits::MANIFEST_ITEMS_MAX;
 use crate::log::entry::RequestView;
 use crate::manifest::EVENT_VERSION_FIRST;
@@ -91,15 +93,16 @@ impl Machine {
             return Ok(());
         };
         let (applications, converter) = rehearser.hosts();
-        let seed = (at.index.0, at.position as u64);
         let raised = match required_upcasts(&candidate, request) {
             Ok(upcasts) => upcast_payload(&candidate, &upcasts, request, &mut *converter)?,
             Err(failure) => Err(failure),
         };
-        let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, at.index, seed)
-            .expiring_at(self.expired_until())
-            .with_entropy(entropy_of(real.effects))
-            .sent_by(&request.caller);
+        let origin = WriteOrigin {
+            cause: WriteCause::Command(request.command),
+            index: at.index,
+            position: at.position,
+        };
+        let mut path = self.command_path(&origin, &candidate, request, read, converter);
         let manifest = &candidate.version.manifest;
         let outcome = match raised {
             Err(failure) => Outcome::Failed(failure),
@@ -111,19 +114,20 @@ impl Machine {
                     version,
                     payload: &payload,
                 };
+                let mut context = CommandContext::command(&mut path, at.position as u64, entropy_of(real.effects));
                 let mut outcome = applications.call(manifest, &candidate.version.code, call, &mut context)?;
-                context.index(&mut outcome);
+                path.finish_call(&mut outcome);
                 command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?
             }
         };
-        let effects = context.take_effects();
-        let (mut new, lossy) = convert_to_previous(catalog, &mut context, tables.version, &effects, outcome)?;
+        let effects = path.take_writes().effects;
+        let (mut new, lossy) = convert_to_previous(catalog, &mut path.buffer, tables.version, &effects, outcome)?;
         new.outcome = new.outcome.into_stored(catalog);
         let mut old = real.end(tables);
         let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
         if both_applied && catalog.has(Feature::RehearsedTimers) {
             (old.schedule, new.schedule) =
-                schedules(read, tables, real.effects, &candidate, &effects, context.converter())?;
+                schedules(read, tables, real.effects, &candidate, &effects, path.buffer.converter)?;
         }
         rehearser.tried(Trial {
             wordless: catalog.has(Feature::WordlessDigests),
@@ -212,18 +216,18 @@ fn previous_name<'c>(
 /// that do not survive the round trip.
 fn convert_to_previous<'a>(
     catalog: &Catalog,
-    context: &mut CommandContext<'a>,
+    buffer: &mut RowBuffer<'a>,
     before: &'a ApplicationVersion,
     effects: &Effects,
     outcome: Outcome,
 ) -> Result<(TrialResult, Vec<LossyDocument>), Stop> {
-    let tables = context.tables();
+    let tables = buffer.tables;
     let mut lossy = Vec::new();
     let mut end = without_effects(outcome);
     if !matches!(end.outcome, Outcome::Applied(_)) {
         return Ok((end, lossy));
     }
-    end.events = match downcast_events(context, before, effects) {
+    end.events = match downcast_events(buffer, before, effects) {
         Ok(events) => events,
         Err(TransformError::Stop(stop)) => return Err(stop),
         Err(TransformError::Failed(detail)) => {
@@ -245,12 +249,12 @@ fn convert_to_previous<'a>(
             end.rows.insert(position, Some(row.document.clone()));
             continue;
         }
-        let down = match context.convert(before, name, key, &row.document, row.shape, old.shape) {
+        let down = match buffer.convert(before, name, key, &row.document, row.shape, old.shape) {
             Ok(down) => down,
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => return Ok((without_effects(Outcome::Failed(failure)), Vec::new())),
         };
-        let again = match context.convert(tables.version, name, key, &down, old.shape, row.shape) {
+        let again = match buffer.convert(tables.version, name, key, &down, old.shape, row.shape) {
             Ok(again) => Ok(again),
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => Err(failure),
@@ -283,11 +287,11 @@ fn without_effects(outcome: Outcome) -> TrialResult {
 
 /// Returns the new version's events, downcast to the previous version's event versions where a downcast exists.
 fn downcast_events(
-    context: &mut CommandContext<'_>,
+    buffer: &mut RowBuffer<'_>,
     before: &ApplicationVersion,
     effects: &Effects,
 ) -> Result<Vec<EventSeen>, TransformError> {
-    let tables = context.tables();
+    let tables = buffer.tables;
     let manifest = &tables.version.manifest;
     let mut events = events_of(effects, manifest);
     let (Some(contract), Some(transform)) = (tables.contract(), tables.transform()) else {
@@ -302,7 +306,7 @@ fn downcast_events(
         let Some(casts) = contract.events.downcasts_of(stream, from, to) else {
             continue;
         };
-        *value = apply_downcasts(transform, &casts, value, context.converter())?;
+        *value = apply_downcasts(transform, &casts, value, buffer.converter)?;
     }
     Ok(events)
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::command::context::{CommandContext, Tables};
+use crate::command::buffer::RowBuffer;
+use crate::command::tables::Tables;
 use crate::{
     Applications, Catalog, ChangeId, Index, Misuse, Row, Shape, StateRead, Stop, TableId, TimeMs, VerifiedRows,
 };
@@ -66,17 +67,16 @@ pub fn verify_rows(
             if row.shape == table.shape && old.is_none_or(|old| old == table.shape) {
                 return true;
             }
-            let mut context =
-                CommandContext::reading(&candidate, state, converter, TimeMs::default(), Index::default());
+            let mut buffer = RowBuffer::new(&candidate, state, converter, TimeMs::default(), Index::default());
 
             // Catch panics before they reach the store's scan, which would treat them as corruption of its files.
-            let result = Stop::catch_panic(|| check_round_trip(&mut context, round_trip, key, row, is_equal));
+            let result = Stop::catch_panic(|| check_round_trip(&mut buffer, round_trip, key, row, is_equal));
             match result {
                 Ok(None) => {}
                 Ok(Some(reason)) => found.fail(&table.name, key, reason),
                 Err(stop) => failure = Some(stop),
             }
-            drop(context);
+            drop(buffer);
             found.rows += 1;
             if found.rows.is_multiple_of(ROWS_PER_INSTANCE) {
                 converter.end_entry();
@@ -116,7 +116,7 @@ struct RoundTrip<'a> {
 
 /// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
 fn check_round_trip<'a>(
-    context: &mut CommandContext<'a>,
+    buffer: &mut RowBuffer<'a>,
     round_trip: RoundTrip<'a>,
     key: &[u8],
     row: &Row,
@@ -138,8 +138,8 @@ fn check_round_trip<'a>(
             Ok(Bytes::copy_from_slice(document))
         } else {
             match by.converter(reader.version, table, from, to) {
-                None if has_routes => context.convert(reader.version, table, key, document, from, to),
-                version => context.convert_by(version, table, key, document, from, to),
+                None if has_routes => buffer.convert(reader.version, table, key, document, from, to),
+                version => buffer.convert_by(version, table, key, document, from, to),
             }
         }
     };

@@ -5,11 +5,11 @@
 use bytes::Bytes;
 
 use super::client_state::{BATCHES, PRODUCER, PRODUCER_RANGES, TRANSACTION, exported};
-use crate::command::run::replace_row;
 use crate::kafka::rows::Kind;
 use crate::kafka::{ApplyContext, Transaction, TransactionStatus};
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::ActiveProducers;
+use crate::state::digested_rows::replace_row;
 use crate::state::system::{KAFKA_TABLE, PRECOPY_TABLE};
 use crate::{Catalog, Machine, StateError, StateRead, World};
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::command::context::expiry_time;
+use crate::command::buffer::expiry_time;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
     ControlJournal, JournalReader, JournalRecord, JournalStep, RowImage, RowRemainders, TrackedChange, journal_of,

@@ -8,8 +8,9 @@ use bytes::Bytes;
 
 use super::digests::ScanBudget;
 use super::load_remainders;
-use crate::command::context::expiry::has_holds;
-use crate::command::context::{CommandContext, RowId, Tables, attempt};
+use crate::command::buffer::{RowId, attempt, has_holds};
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
     JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowRemainders,
@@ -374,16 +375,23 @@ impl PageTable {
         let has_later_shape = is_latest && self.active != self.shape;
         if sent.image.shape != self.shape || has_later_shape {
             let (state, applications) = (RemainderState(remainders), &mut *converter.applications);
-            let mut context =
-                CommandContext::reading(converter.tables, &state, applications, TimeMs(0), converter.index);
+            let mut path = WritePath::read_only(converter.tables, &state, applications, TimeMs(0), converter.index);
             let at = RowId::new(&self.name, self.id, key);
             let stored = Row::new(sent.image.shape, sent.image.document.clone());
-            let converted = context.in_shape(at, &stored, self.shape).and_then(|document| {
-                if has_later_shape {
-                    sent.later = attempt(context.later_values(at, &stored, &Row::new(self.shape, document.clone())))?;
-                }
-                Ok(document)
-            });
+            let converted = path
+                .remainders
+                .in_shape(&mut path.buffer, at, &stored, self.shape)
+                .and_then(|document| {
+                    if has_later_shape {
+                        sent.later = attempt(path.remainders.later_values(
+                            &mut path.buffer,
+                            at,
+                            &stored,
+                            &Row::new(self.shape, document.clone()),
+                        ))?;
+                    }
+                    Ok(document)
+                });
             match converted {
                 Ok(document) => (sent.image.document, sent.image.shape) = (document, self.shape),
                 // The target reports the row, where an operator can skip it.

@@ -1,5 +1,5 @@
 //! Planning with a migration's [mapping](super::model::mapping::Mapping): the moves between two versions, validation,
-//! and the inverse for a revert. `command::context::import` runs the mapping on rows.
+//! and the inverse for a revert. `command::imports` runs the mapping on rows.
 
 mod check;
 mod reverse;

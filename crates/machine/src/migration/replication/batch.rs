@@ -1,6 +1,6 @@
 //! A batch of source rows that is applied completely or not at all.
 //!
-//! All writes are buffered: those to local rows in a command context, and all others in a [`Staged`].
+//! All writes are buffered: those to local rows in a write path, and all others in a [`Staged`].
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,12 +10,13 @@ use bytes::Bytes;
 use super::ledger::{Kind, Record, RowId};
 use super::pass::Pass;
 use super::targets::LocalRow;
-use crate::command::context::{CommandContext, Tables};
-use crate::command::run::WriteOrigin;
+use crate::command::imports::Imports;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::migration::journal::tracker::Tracker;
 use crate::migration::model::journal::SourceRow;
 use crate::migration::model::replication::{SourceState, TargetState};
-use crate::migration::rows::{MIGRATE, violation};
+use crate::migration::rows::violation;
 use crate::state::machine::{Machine, World};
 use crate::{Misuse, Rehearser, RowViolation, StateError, StateRead, Stop, TableProgress};
 
@@ -106,7 +107,7 @@ pub(super) struct Staged {
 pub(super) struct Batch<'b> {
     pub(super) pass: &'b Pass<'b>,
     pub(super) state: &'b dyn StateRead,
-    pub(super) context: CommandContext<'b>,
+    pub(super) imports: Imports<'b>,
     pub(super) staged: Staged,
     /// The local rows that the batch affects.
     pub(super) rows: BTreeMap<RowId, LocalRow>,
@@ -191,12 +192,16 @@ impl Machine {
             let reason = catalog.no_application(&pass.plan.application).message();
             return Err(Fault::stuck(first.position, &first.key, reason));
         };
-        let (index, position) = (pass.index, pass.batches);
-        let (state, seed) = (&*world.txn, (index.0, position as u64));
+        let origin = WriteOrigin {
+            cause: WriteCause::Replication,
+            index: pass.index,
+            position: pass.batches,
+        };
+        let state = &*world.txn;
         let mut batch = Batch {
             pass: &*pass,
             state,
-            context: CommandContext::writing(&tables, state, world.converter, pass.time, index, seed),
+            imports: Imports::new(WritePath::new(&origin, &tables, state, world.converter, pass.time)),
             staged: Staged::default(),
             rows: BTreeMap::new(),
             claimed: BTreeMap::new(),
@@ -205,20 +210,13 @@ impl Machine {
         batch.compute(updates)?;
         batch.write_with_later_values(&catalog, updates)?;
         batch.index_rows(updates)?;
-        let Batch {
-            mut context, staged, ..
-        } = batch;
-        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
+        let Batch { imports, staged, .. } = batch;
+        let mut writes = imports.into_path().take_writes();
         if let Some(payload) = &staged.command {
             let sent = self.send_command(pass, first.position, payload, world)?;
             sent.map_err(|reason| Fault::stuck(first.position, &first.key, reason))?;
         }
-        let author = WriteOrigin {
-            index,
-            position,
-            command: MIGRATE,
-        };
-        self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)?;
+        self.commit(&mut writes, &origin, &tables, world.txn)?;
         Ok(self.commit_staged(pass, staged, world)?)
     }
 

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use super::batch::CHUNK_ROWS;
 use super::ledger::{Kind, Listed, Record};
 use super::pass::Pass;
-use crate::command::context::{CommandContext, Tables};
-use crate::command::run::WriteOrigin;
+use crate::command::imports::Imports;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::migration::model::journal::SourceRow;
-use crate::migration::rows::MIGRATE;
 use crate::state::machine::{Machine, World};
 use crate::state::system::ORIGIN_TABLE;
 use crate::{EventView, Misuse, Offset, Row, RowHash, StateError, StateRead, StateTxn, Stop, TableId};
@@ -55,21 +55,26 @@ impl Machine {
         let Some(tables) = tables.filter(|tables| tables.id(name) == Some(table)) else {
             return Ok(false);
         };
-        let seed = (pass.index.0, pass.batches as u64);
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, pass.time, pass.index, seed);
-        let written = match write_rows(&mut context, name, rows) {
+        let origin = WriteOrigin {
+            cause: WriteCause::Replication,
+            index: pass.index,
+            position: pass.batches,
+        };
+        let mut imports = Imports::new(WritePath::new(
+            &origin,
+            &tables,
+            &*world.txn,
+            world.converter,
+            pass.time,
+        ));
+        let written = match write_rows(&mut imports, name, rows) {
             Ok(Some(written)) => written,
             Ok(None) | Err(Misuse::Failed(_)) => return Ok(false),
             Err(Misuse::Stop(stop)) => return Err(stop),
         };
-        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
-        let author = WriteOrigin {
-            index: pass.index,
-            position: pass.batches,
-            command: MIGRATE,
-        };
+        let mut writes = imports.into_path().take_writes();
         let txn = &mut *world.txn;
-        self.commit_effects(&mut effects, indexing, &tables, &author, &mut Inserting { txn, table })?;
+        self.commit(&mut writes, &origin, &tables, &mut Inserting { txn, table })?;
 
         let source = &mut pass.state.sources[position];
         let mut record_key = pass.ledger.key(Kind::Record, source.space, &[]);
@@ -119,7 +124,7 @@ fn vacant_table(
     Ok(existing.rows.is_empty().then_some(table))
 }
 
-/// The rows that a context has buffered.
+/// The rows that an import has buffered.
 struct Written {
     /// The hash of each row as it will be stored.
     hashes: Vec<u128>,
@@ -128,21 +133,17 @@ struct Written {
 }
 
 /// Buffers the rows and their index entries. Returns `None` if they add a duplicate to a unique index.
-fn write_rows(
-    context: &mut CommandContext<'_>,
-    table: &str,
-    rows: &[(Bytes, SourceRow)],
-) -> Result<Option<Written>, Misuse> {
+fn write_rows(imports: &mut Imports<'_>, table: &str, rows: &[(Bytes, SourceRow)]) -> Result<Option<Written>, Misuse> {
     let (mut hashes, mut converted) = (Vec::with_capacity(rows.len()), 0);
     for (key, row) in rows {
-        let stored = context.put_image(table, key, &row.image)?;
+        let stored = imports.put_image(table, key, &row.image)?;
         if stored.shape != row.image.shape {
-            context.retain_original(table, key, row.image.shape, Some(&row.image.document))?;
+            imports.retain_original(table, key, row.image.shape, Some(&row.image.document))?;
         }
         hashes.push(stored.hash(key));
         converted += u64::from(stored.shape != row.image.shape);
     }
-    let is_unique = context.index_imported_rows()?.is_empty();
+    let is_unique = imports.finish_replication()?.is_empty();
     Ok(is_unique.then_some(Written { hashes, converted }))
 }
 

@@ -4,7 +4,10 @@ use bytes::Bytes;
 
 use super::ledger::Ledger;
 use super::request::Running;
-use crate::command::context::{CommandContext, RowId, Tables};
+use crate::command::buffer::RowId;
+use crate::command::imports::Imports;
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::MappedTable;
 use crate::state::machine::{Machine, World};
@@ -135,8 +138,8 @@ impl Machine {
             document,
             expires_at: None,
         };
-        let mut context = CommandContext::reading(&tables, &*world.txn, world.converter, time, index);
-        match context.map_keys(table, &sent.key, &image) {
+        let mut imports = Imports::new(WritePath::read_only(&tables, &*world.txn, world.converter, time, index));
+        match imports.map_keys(table, &sent.key, &image) {
             Ok(keys) => Ok(keys),
             // The migration has run the same programs on this row, so an operator has skipped it.
             Err(Misuse::Failed(_)) => Ok(Vec::new()),

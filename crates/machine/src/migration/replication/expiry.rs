@@ -49,7 +49,7 @@ impl Batch<'_> {
             };
             // A takeover warns about such a table, even if every merged row is permanent.
             if local.part_times.iter().any(Option::is_some) {
-                self.context.mark_expiring(table);
+                self.imports.mark_expiring(table);
             }
             let parts = if pass.is_reverse() {
                 let moves = pass.state.mapping.directed_moves().filter(|one| one.target == table);
@@ -88,7 +88,7 @@ impl Batch<'_> {
             for position in positions.filter(|it| !local.changed_parts.contains(it)) {
                 if let Some(stored) = local.stored.as_ref().filter(|_| !local.is_recreated) {
                     let (part, source, time) = (pass.table(position), pass.plan.cluster, stored.expires_at);
-                    match self.context.unmap_expiry(part, source, table, &id.1, time) {
+                    match self.imports.unmap_expiry(part, source, table, &id.1, time) {
                         Err(Misuse::Stop(stop)) => return Err(stop),
                         found => local.part_times.extend(found.unwrap_or(Some(time))),
                     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::batch::{Batch, Fault, Update, UpdateCause};
 use super::ledger::RowId;
 use super::pass::Pass;
-use crate::command::context::CopiedRow;
+use crate::command::imports::CopiedRow;
 use crate::migration::model::journal::SourceRow;
 use crate::state::machine::Machine;
 use crate::tables::model::remainders::rows::Source;
@@ -148,7 +148,7 @@ impl<'b> Batch<'b> {
                     let rows = self.copied_rows(position, updates);
                     groups.push((
                         store,
-                        self.context.detach_groups(store, &rows, &written).map_err(fault)?,
+                        self.imports.detach_groups(store, &rows, &written).map_err(fault)?,
                         rows,
                     ));
                 }
@@ -156,17 +156,17 @@ impl<'b> Batch<'b> {
             }
             for (key, copied) in self.copied_rows(position, updates) {
                 if let Some(later) = copied.row.and_then(|row| row.later.as_ref()) {
-                    self.context.remove_later_values(table, &key, later).map_err(fault)?;
+                    self.imports.remove_later_values(table, &key, later).map_err(fault)?;
                     shapes.push((table, key, later));
                 }
             }
         }
         self.write_rows()?;
         for (table, key, later) in shapes {
-            self.context.store_later_values(table, &key, later).map_err(fault)?;
+            self.imports.store_later_values(table, &key, later).map_err(fault)?;
         }
         for (store, detached, rows) in groups {
-            self.context
+            self.imports
                 .attach_groups(store, &rows, &written, detached)
                 .map_err(fault)?;
         }

@@ -12,7 +12,8 @@ use super::ledger::{Output, RowId};
 use super::sources::Claim;
 use super::targets::has_expired;
 use crate::Misuse;
-use crate::command::context::{ForeignWrite, attempt};
+use crate::command::buffer::attempt;
+use crate::command::imports::ForeignWrite;
 use crate::migration::model::journal::{RowImage, SourceRow};
 use crate::migration::model::mapping::{MappedRow, Patch, PatchedRow};
 use crate::tables::model::remainders::patch::{is_equal, split};
@@ -45,7 +46,7 @@ impl Batch<'_> {
         let (pass, position) = (self.pass, update.position);
         let spec = &pass.plan.tables[position];
         // The source may have been upgraded to this cluster's shape, which has not given it this cluster's values.
-        let was_converted = |claim: &Claim| self.context.has_foreign_shape(&claim.mapped.table);
+        let was_converted = |claim: &Claim| self.imports.has_foreign_shape(&claim.mapped.table);
         let has_other_layout = pass.state.mapping.consumes(&spec.to) || new.iter().any(was_converted);
         if !pass.retains_values || !has_other_layout || !pass.state.mapping.changes_only_layout(spec, position) {
             return Ok(());
@@ -62,7 +63,7 @@ impl Batch<'_> {
         };
         let is_update = exists && before != Some(None);
         let previous = match before {
-            Some(Some(before)) => attempt(self.context.map_row(pass.table(position), &update.key, &before, &[]))?,
+            Some(Some(before)) => attempt(self.imports.map_row(pass.table(position), &update.key, &before, &[]))?,
             Some(None) => Some(Vec::new()),
             None => None,
         };
@@ -101,7 +102,7 @@ impl Batch<'_> {
         let Some(stored) = self.stored_image(id)? else {
             return Ok(None);
         };
-        let converted = attempt(self.context.as_written(self.pass.origin.table_of(id.0), &id.1, &stored))?;
+        let converted = attempt(self.imports.as_written(self.pass.origin.table_of(id.0), &id.1, &stored))?;
         let expires_at = stored.expires_at;
         Ok(converted.map(|image| RowImage { expires_at, ..image }))
     }
@@ -121,7 +122,7 @@ impl Batch<'_> {
         let pass = self.pass;
         let rows = old.iter().map(|it| (pass.origin.table_of(it.row.0), &it.row.1[..]));
         let rows: Vec<_> = rows.collect();
-        let document = self.context.unmap_row(table, pass.plan.cluster, &rows, shape)?;
+        let document = self.imports.unmap_row(table, pass.plan.cluster, &rows, shape)?;
         Ok(document.map(|document| RowImage {
             shape,
             document,
@@ -140,8 +141,8 @@ impl Batch<'_> {
         let is_output =
             |it: &&MappedRow| it.table == table && it.key == key && it.patch.as_ref().map(Patch::slot) == output.slot();
         match (previous.iter().find(is_output), &output.patch) {
-            (Some(part), _) => self.context.apply_patch(part, row),
-            (None, Some(patch)) => self.context.remove_patch(table, key, patch, row),
+            (Some(part), _) => self.imports.apply_patch(part, row),
+            (None, Some(patch)) => self.imports.remove_patch(table, key, patch, row),
             (None, None) => Ok(PatchedRow::default()),
         }
     }
@@ -199,7 +200,7 @@ impl Batch<'_> {
                 local.displaced = split(Some(&actual.document), None, Some(&after.document)).displaced;
             }
             (Some(actual), Some(after)) => {
-                let (document, displaced) = self.context.merge_foreign(&ForeignWrite {
+                let (document, displaced) = self.imports.merge_foreign(&ForeignWrite {
                     table: self.pass.origin.table_of(id.0),
                     key: &id.1,
                     actual: &actual.document,

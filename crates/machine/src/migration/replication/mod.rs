@@ -31,7 +31,7 @@ mod verdict;
 use bytes::Bytes;
 
 use super::model::replication::Replicate;
-use crate::command::run::replace_row;
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::state::system::ORIGIN_TABLE;
 use crate::{Catalog, ChangeId, ClusterId, Decision, Index, Row, StateError, StateTxn, Stop, TRANSFORM, refused};

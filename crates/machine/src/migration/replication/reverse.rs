@@ -147,7 +147,7 @@ impl Batch<'_> {
             Ok(has_output) => {
                 has_output
                     || self
-                        .context
+                        .imports
                         .has_copied_orphan(&self.pass.plan.tables[position].to, key)?
             }
             Err(Fault::Stuck(..)) => false,

@@ -96,9 +96,9 @@ impl Batch<'_> {
         inverse: &'i Inverse,
         output: &MappedRow,
     ) -> Result<Option<Vec<(&'i str, Bytes)>>, Misuse> {
-        let row = self.context.apply_patch(output, PatchedRow::default())?;
+        let row = self.imports.apply_patch(output, PatchedRow::default())?;
         let reversed = inverse.table(&output.table).zip(row.image);
-        let keys = reversed.map(|(table, image)| self.context.map_keys(table, &output.key, &image));
+        let keys = reversed.map(|(table, image)| self.imports.map_keys(table, &output.key, &image));
         keys.transpose()
     }
 }

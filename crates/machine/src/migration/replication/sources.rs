@@ -238,7 +238,7 @@ impl Batch<'_> {
         claims: &mut Vec<Claim>,
     ) -> Result<bool, Fault> {
         let pass = self.pass;
-        let rows = self.context.map_row(pass.table(position), key, image, looked_up);
+        let rows = self.imports.map_row(pass.table(position), key, image, looked_up);
         let rows = rows.map_err(|misuse| Fault::of(position, key, misuse))?;
         self.counters(position).0.transformed += u64::from(rows.iter().any(|row| row.is_transformed));
         let has_output = !rows.is_empty();
@@ -273,7 +273,7 @@ impl Batch<'_> {
         let rules = &pass.state.mapping.rules(position).lookups;
         let (mut documents, mut lookups) = (Vec::new(), Vec::new());
         if !rules.is_empty() {
-            let keys = self.context.lookup_keys(pass.table(position), &id.1, image);
+            let keys = self.imports.lookup_keys(pass.table(position), &id.1, image);
             let keys = keys.map_err(|misuse| Fault::of(position, &id.1, misuse))?;
             for (rule, key) in rules.iter().zip(keys) {
                 let Some((other, key)) = pass.position_named(&rule.table).zip(key) else {
@@ -331,7 +331,7 @@ impl Batch<'_> {
         source: &mut SourceRecord,
     ) -> Result<bool, Fault> {
         let table = self.pass.table(position);
-        let payload = self.context.command_payload(table, key, Some(image), looked_up);
+        let payload = self.imports.command_payload(table, key, Some(image), looked_up);
         let Some(payload) = payload.map_err(|misuse| Fault::of(position, key, misuse))? else {
             if !retains_copy && source.sent.take().is_some() {
                 self.send_deletion(position, key)?;
@@ -351,7 +351,7 @@ impl Batch<'_> {
         let pass = self.pass;
         let looked_up = vec![None; pass.state.mapping.rules(position).lookups.len()];
         let payload = self
-            .context
+            .imports
             .command_payload(pass.table(position), key, None, &looked_up);
         self.staged.command = payload.map_err(|misuse| Fault::of(position, key, misuse))?;
         self.counters(position).1.deleted += u64::from(self.staged.command.is_some());

@@ -111,7 +111,7 @@ impl Batch<'_> {
         };
         let table = pass.origin.table_of(output.row.0);
         self.local_row(&output.row, position, key)?.row =
-            match self.context.remove_patch(table, &output.row.1, patch, before.clone()) {
+            match self.imports.remove_patch(table, &output.row.1, patch, before.clone()) {
                 Ok(after) => after,
                 Err(Misuse::Failed(_)) if pass.is_skipped(position, key) => before,
                 Err(misuse) => return Err(Fault::of(position, key, misuse)),
@@ -184,7 +184,7 @@ impl Batch<'_> {
             self.staged.needs_rescan |= has_lost_parts;
         }
         let after = if claim.mapped.patch.is_some() {
-            let patched = self.context.apply_patch(&claim.mapped, before);
+            let patched = self.imports.apply_patch(&claim.mapped, before);
             patched.map_err(|misuse| Fault::of(position, key, misuse))?
         } else {
             PatchedRow {
@@ -341,7 +341,7 @@ impl Batch<'_> {
             return Ok(false);
         };
         let table = self.pass.origin.table_of(id.0);
-        let [stored, image] = [stored, image].map(|image| self.context.as_written(table, &id.1, image));
+        let [stored, image] = [stored, image].map(|image| self.imports.as_written(table, &id.1, image));
         match (stored, image) {
             (Ok(stored), Ok(image)) => Ok(stored == image),
             (Err(Misuse::Stop(stop)), _) | (_, Err(Misuse::Stop(stop))) => Err(Fault::Stop(stop)),
@@ -375,21 +375,21 @@ impl Batch<'_> {
         let mut written = local.stored.clone();
         if is_changed {
             if local.is_recreated {
-                self.context.write_image(table, key, None)?;
+                self.imports.write_image(table, key, None)?;
             } else if let Some(original) = &local.original {
-                self.context.retain_original(table, key, original.shape, None)?;
+                self.imports.retain_original(table, key, original.shape, None)?;
             }
-            written = self.context.write_image(table, key, local.row.image.as_ref())?;
+            written = self.imports.write_image(table, key, local.row.image.as_ref())?;
         }
         if let Some(Row { shape, document }) = &local.original {
-            self.context.retain_original(table, key, *shape, Some(document))?;
+            self.imports.retain_original(table, key, *shape, Some(document))?;
         }
         if !local.displaced.is_empty() {
-            self.context.displace_own(table, key, table, &local.displaced)?;
+            self.imports.displace_own(table, key, table, &local.displaced)?;
         }
         for (_, space, part) in self.displaced_parts.iter().filter(|(main, ..)| main == id) {
             let (origin, part) = (self.pass.origin.table_of(*space), Item::whole(Some(part.clone())));
-            self.context.displace_own(table, key, origin, &[part])?;
+            self.imports.displace_own(table, key, origin, &[part])?;
         }
         Ok(written)
     }
@@ -398,7 +398,7 @@ impl Batch<'_> {
     /// other row may be outdated, so the value is checked again later.
     fn check_indexes(&mut self, rows: &BTreeMap<RowId, LocalRow>, first: &Update) -> Result<(), Fault> {
         let pass = self.pass;
-        let duplicates = self.context.index_imported_rows();
+        let duplicates = self.imports.finish_replication();
         let is_consistent = !pass.state.is_scanning() && !pass.state.has_queue && !self.staged.has_queue;
         for duplicate in duplicates.map_err(|misuse| Fault::of(first.position, &first.key, misuse))? {
             let mut targets = pass.state.targets.values();

@@ -11,7 +11,9 @@ use super::batch::{Batch, Update, UpdateCause};
 use super::ledger::{Kind, Listed, Output, RowId};
 use super::pass::Pass;
 use super::sources::Claim;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::imports::Imports;
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::{ORIGIN_TABLE, decode};
@@ -154,7 +156,13 @@ impl Machine {
         let Some(tables) = Tables::of(&self.catalog, &pass.plan.application) else {
             return Ok(traced);
         };
-        let mut context = CommandContext::reading(&tables, &*world.txn, world.converter, pass.time, pass.index);
+        let mut imports = Imports::new(WritePath::read_only(
+            &tables,
+            &*world.txn,
+            world.converter,
+            pass.time,
+            pass.index,
+        ));
         let is_store = self.catalog.copied_groups(pass.plan, position).any(|it| it.id == table);
         for (key, value) in &listed.rows {
             if is_store {
@@ -166,7 +174,7 @@ impl Machine {
                 }
             } else if let Some(space) = pass.space_of(table) {
                 let local = pass.origin.table_of(space);
-                let source = match context.unmap_key(pass.table(position), pass.plan.cluster, local, key) {
+                let source = match imports.unmap_key(pass.table(position), pass.plan.cluster, local, key) {
                     Ok(None) => continue,
                     Ok(source) => source,
                     Err(Misuse::Failed(_)) => None,

@@ -11,11 +11,11 @@ use bytes::Bytes;
 
 use super::index_offset::{self, OFFSET_KEY};
 use crate::calls::{self, CLIENT_STATE_PREFIX as CALLS};
-use crate::command::run::replace_row;
 use crate::kafka::CLIENT_STATE_PREFIX as KAFKA;
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::{Cursor, PAGE_REQUEST, REST_REQUEST};
 use crate::request_keys::model::COUNT_REQUEST;
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;

@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::command::context::{CommandContext, Tables};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
 use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::{Prefetched, RowBatch, next_rows};
+use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::{
     BlockerKind, Catalog, ChangeId, Contract, Decision, Feature, FillIndex, Index, Indexes, PendingCheck, RowCheck,
     RowChecks, Stage, Stop, TableId, Version, limits,
@@ -208,6 +210,18 @@ impl Catalog {
 }
 
 impl Machine {
+    /// Updates the catalog with the failures that a set of writes has added to the checks, or resolved.
+    pub(crate) fn record_check_violations(&mut self, name: &str, deltas: BTreeMap<TableId, ViolationDelta>) {
+        for (id, delta) in deltas {
+            if let Some(check) = self.catalog_mut().row_check_mut(id) {
+                delta.apply_to(&mut 0, &mut check.failed, &mut check.samples);
+                if check.done && check.failed == 0 {
+                    background::end_passed(self.catalog_mut(), name);
+                }
+            }
+        }
+    }
+
     /// Applies a batch that [`next_check`] has returned.
     pub(super) fn check_rows(
         &mut self,
@@ -231,13 +245,21 @@ impl Machine {
             batch: &found,
         };
         let time = self.position.time;
-        let mut context = CommandContext::writing(tables, &state, world.converter, time, index, (index.0, 0));
+        let origin = WriteOrigin::of_entry(WriteCause::CheckBackfill, index);
+        let mut path = WritePath::new(&origin, tables, &state, world.converter, time);
         for (key, _) in found.rows.iter().chain(&resampled) {
-            context.update_check((fill.index, check), checks.to, key, None)?;
+            path.checks.update_check(
+                &mut path.buffer,
+                &mut path.remainders,
+                (fill.index, check),
+                checks.to,
+                key,
+                None,
+            )?;
         }
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        let mut writes = path.finish_batch()?;
         world.converter.end_entry();
-        self.commit_indexing(&fill.application, indexing, effects, world)?;
+        self.commit(&mut writes, &origin, tables, world.txn)?;
         if checks.from != checks.to && !check.done {
             self.count_discards(&fill.application, check.rows_of, &found, world)?;
         }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::command::context::{CommandContext, Indexing, Tables};
-use crate::command::run::replace_row;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
-use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
-use crate::tables::checks::{background, next_check};
-use crate::tables::model::timers::next_due;
+use crate::tables::checks::next_check;
+use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
     Stop, StoredIndex, TableId, TimeMs, limits, refused,
@@ -102,30 +101,39 @@ impl Machine {
         let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
         let nothing = BTreeMap::new();
         // An application that is being installed over existing rows has no active version.
-        let remaining = || {
+        let upcoming = || {
             let (_, _, upgrade) = catalog.running_change(name)?;
             Tables::after_upgrade(&catalog, upgrade, &nothing)
         };
-        let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(remaining)) else {
+        let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(upcoming)) else {
             let reason =
                 format!("the index batch for {name} is stale: the backfill has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
         let mut found = self.scan_batch((fill.index, 0), &*world.txn, stored.rows_of, &fill.after, fill.rows)?;
         let time = self.position.time;
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        let origin = WriteOrigin::of_entry(WriteCause::IndexBackfill, index);
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, time);
         let has_elements = catalog.has(Feature::ElementIndexes) && stored.spec.element_field().is_some();
         let mut indexed = 0;
         for (key, row) in &found.rows {
             // The entries of a row's elements can be many times as large as the row.
-            if has_elements && context.written_bytes() >= limits::CONVERT_BYTES_MAX {
+            if has_elements && path.buffer.written_bytes() >= limits::CONVERT_BYTES_MAX {
                 found.more = true;
                 break;
             }
             indexed += 1;
-            let listed = context.index_row(fill.index, stored, key, Some(row));
-            let listed = listed.and_then(|()| context.displace_duplicates());
-            match listed.and_then(|()| context.sample_duplicate(fill.index, stored, key)) {
+            let listed = path.indexes.index_row(
+                &mut path.buffer,
+                &mut path.remainders,
+                fill.index,
+                stored,
+                key,
+                Some(row),
+            );
+            // Each row is finished separately, because only the duplicates that remain are sampled.
+            let listed = listed.and_then(|()| path.finish());
+            match listed.and_then(|_| path.indexes.sample_duplicate(&path.buffer, fill.index, stored, key)) {
                 Ok(()) => {}
                 // In a rescan, a row that cannot be converted keeps its entry.
                 Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
@@ -136,9 +144,10 @@ impl Machine {
             }
         }
         found.rows.truncate(indexed);
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        let mut writes = path.take_writes();
+        drop(path);
         world.converter.end_entry();
-        self.commit_indexing(name, indexing, effects, world)?;
+        self.commit(&mut writes, &origin, &tables, world.txn)?;
         if let Some(stored) = self.stored_index(name, fill.index) {
             stored.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {
@@ -154,59 +163,15 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Writes the pending index entries to the state, and records the resulting index statistics.
-    pub(crate) fn commit_indexing(
-        &mut self,
-        name: &str,
-        indexing: Option<Box<Indexing>>,
-        mut effects: Effects,
-        world: &mut World<'_>,
-    ) -> Result<(), Stop> {
-        let digest = &mut self.position.digest;
-        effects
-            .writes
-            .take(|table, key, row| replace_row(digest, world.txn, table, key, row))?;
-        if let Some(indexing) = indexing {
-            if indexing.timers {
-                self.timer_next = next_due(&*world.txn)?;
-            }
-            self.record_violations(name, *indexing);
-        }
-        Ok(())
-    }
-
-    /// Updates the catalog with the violations of indexes and moves that commands or a backfill have added or resolved.
-    pub(crate) fn record_violations(&mut self, name: &str, indexing: Indexing) {
-        if !indexing.expiring.is_subset(&self.catalog.expiring) {
-            self.catalog_mut().expiring.extend(indexing.expiring);
-        }
-        for (store, status) in indexing.steps.into_iter().flat_map(|it| it.statuses) {
-            if let Some(step) = self
-                .catalog_mut()
-                .open_steps_mut(name)
-                .flat_map(|it| &mut it.steps)
-                .find(|it| it.store == store)
-            {
-                step.status = status;
-            }
-        }
-        for (number, delta) in indexing.moves {
-            let moving = self.catalog_mut().moving_mut(name);
-            if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
-                one.merge(delta);
-            }
-        }
-        let (time, may_rescan) = (self.position.time, self.catalog.has(Feature::UniqueValues));
-        for (id, delta) in indexing.deltas {
+    /// Updates the catalog with the failures and duplicates that a set of writes has added to the indexes, or resolved.
+    pub(crate) fn record_index_violations(&mut self, name: &str, deltas: BTreeMap<TableId, ViolationDelta>) {
+        let time = self.position.time;
+        let may_rescan = self.catalog.has(Feature::UniqueValues);
+        for (id, delta) in deltas {
             if let Some(index) = self.stored_index(name, id) {
                 index.merge(delta);
                 if may_rescan && index.needs_samples() {
                     index.rescan(time);
-                }
-            } else if let Some(check) = self.catalog_mut().row_check_mut(id) {
-                delta.apply_to(&mut 0, &mut check.failed, &mut check.samples);
-                if check.done && check.failed == 0 {
-                    background::end_passed(self.catalog_mut(), name);
                 }
             }
         }

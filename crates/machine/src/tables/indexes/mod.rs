@@ -4,7 +4,7 @@
 //! entries for each row: one keyed by the indexed values, for scans, and one keyed by the row's key, so that the first
 //! can be removed without reading the old document. An index over array elements has one entry of the first kind for
 //! each distinct element. The command that writes a row also updates its indexes
-//! (`command::context`). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
+//! (`command::indexes`). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
 //! active version keeps serving.
 
 mod backfill;
@@ -98,10 +98,10 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     };
     let running = catalog.running_change(name);
     let before = running.and_then(|(_, change, upgrade)| upgrade.from.filter(|_| change.stage == Stage::Switched));
-    let remaining = catalog
+    let upcoming = catalog
         .upcoming_change(name)
         .filter(|(_, change, _)| change.stage == Stage::Ready);
-    let remaining = remaining.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
+    let upcoming = upcoming.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
     let versions = application
         .active
         .into_iter()
@@ -139,10 +139,10 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
                 })
             })
         });
-    let remaining = remaining.into_iter().flat_map(version_needs);
+    let upcoming = upcoming.into_iter().flat_map(version_needs);
     versions
         .flat_map(version_needs)
         .chain(detached)
-        .chain(remaining)
+        .chain(upcoming)
         .collect()
 }

@@ -1,9 +1,14 @@
 //! Backfill of the target tables of moves, at one batch per entry.
 
-use crate::command::context::{CommandContext, DirectedMove, Tables};
+use std::collections::BTreeMap;
+
+use crate::command::move_groups::DirectedMove;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath, unexpected_failure};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::{Prefetched, RowBatch, next_rows};
+use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::tables::model::remainders::rows::RECORD;
 use crate::tables::remainders::{Contents, stores};
 use crate::tables::steps;
@@ -76,21 +81,20 @@ fn next_groups(
 /// Processes a batch of rows, followed by a batch of groups if all rows fit into the entry. Returns the number of
 /// processed rows.
 fn visit<'a>(
-    context: &mut CommandContext<'a>,
+    path: &mut WritePath<'a>,
     directed: DirectedMove<'a>,
     rows: &RowBatch,
     groups: &RowBatch,
 ) -> Result<usize, Misuse> {
     let mut keys = rows.rows.iter().map(|(key, _)| key);
     if directed.back {
-        keys.try_for_each(|key| context.check_stored_row(directed, key))?;
+        keys.try_for_each(|key| path.moves().check_stored_row(directed, key))?;
     } else {
-        context.backfill_rows(directed, &mut keys)?;
+        path.move_stored_rows(directed, &mut keys)?;
     }
     if keys.len() == 0 {
-        (groups.rows.iter()).try_for_each(|(key, _)| context.restore_orphan(directed, key))?;
+        (groups.rows.iter()).try_for_each(|(key, _)| path.restore_orphan(directed, key))?;
     }
-    context.propagate_steps()?;
     Ok(rows.rows.len() - keys.len())
 }
 
@@ -112,6 +116,16 @@ impl Machine {
             return self.fill_steps(index, fill, (&tables, running), world);
         }
         self.fill_move(index, fill, due.and_then(|_| catalog.moving(name)), world)
+    }
+
+    /// Updates the catalog with the failures and conflicts that a set of writes has added to the moves, or resolved.
+    pub(crate) fn record_move_violations(&mut self, name: &str, deltas: BTreeMap<usize, ViolationDelta>) {
+        for (number, delta) in deltas {
+            let moving = self.catalog_mut().moving_mut(name);
+            if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
+                one.merge(delta);
+            }
+        }
     }
 
     /// `moving` is `None` if the batch is not due.
@@ -145,22 +159,19 @@ impl Machine {
             table: one.from,
             batch: &found,
         };
-        let mut context = CommandContext::writing(&tables, &state, world.converter, time, index, (index.0, 0));
+        let origin = WriteOrigin::of_entry(WriteCause::MoveBackfill, index);
+        let mut path = WritePath::new(&origin, &tables, &state, world.converter, time);
         let directed = DirectedMove {
             moving,
             number,
             back: moving.switched,
         };
-        let visited = visit(&mut context, directed, &found, &groups).map_err(|misuse| match misuse {
-            Misuse::Stop(stop) => stop,
-            // A row that cannot be moved is recorded with the move, so this error is unexpected.
-            Misuse::Failed(failure) => Stop::Fault(failure.message()),
-        })?;
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        let visited = visit(&mut path, directed, &found, &groups).map_err(unexpected_failure)?;
+        let mut writes = path.finish_batch()?;
         world.converter.end_entry();
         found.more |= visited < found.rows.len();
         found.rows.truncate(visited);
-        self.commit_indexing(name, indexing, effects, world)?;
+        self.commit(&mut writes, &origin, &tables, world.txn)?;
         if !directed.back && directed.is_first_of_source() {
             self.count_discards(name, one.from, &found, world)?;
         }

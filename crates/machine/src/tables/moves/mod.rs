@@ -2,7 +2,7 @@
 //!
 //! A version declares its moves ([`spec`]). Each target is a new table, even if it reuses a name, and is backfilled
 //! before the switch (`backfill.rs`). Meanwhile, each command of the active version also copies its writes to the
-//! targets (`command::context`). After the switch, writes are copied from the targets back to the sources until the
+//! targets (`command::moves`). After the switch, writes are copied from the targets back to the sources until the
 //! change is finalized. The source tables are then emptied.
 
 pub(crate) mod applied;

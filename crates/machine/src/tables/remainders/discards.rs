@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::Discards;
-use crate::command::context::{CommandContext, RowId, Tables};
+use crate::command::buffer::RowId;
+use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::RowBatch;
 use crate::{Feature, Misuse, Stop, TableId, truncate_middle};
@@ -44,10 +46,10 @@ impl Machine {
         let mut all = known.map_or_else(BTreeMap::new, |it| it.tables.clone());
         let counts = all.entry(table.to_owned()).or_default();
         let (time, index) = (self.position.time, self.position.applied);
-        let mut context = CommandContext::reading(&tables, &*world.txn, world.converter, time, index);
+        let mut path = WritePath::read_only(&tables, &*world.txn, world.converter, time, index);
         let mut rows = batch.rows.iter();
         for (key, row) in rows.by_ref().take((ROWS_MAX - counts.examined) as usize) {
-            let lost = context.values_lost_in(upgrade.to, RowId::new(table, id, key), row, &mut counts.is_estimate);
+            let lost = path.values_lost_in(upgrade.to, RowId::new(table, id, key), row, &mut counts.is_estimate);
             // A row that cannot be converted blocks the switch instead.
             let lost = match lost {
                 Err(Misuse::Stop(stop)) => return Err(stop),

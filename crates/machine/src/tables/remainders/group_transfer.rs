@@ -155,15 +155,16 @@ impl Machine {
         };
         let store = self.open_store(name, &sent.table, sent.version, contents);
         match sent.record {
-            SentRecord::Group { group, has_sources } => {
-                self.write_remainders(name, world, &|context| context.adopt_group(&store, &group, has_sources))
-            }
+            SentRecord::Group { group, has_sources } => self.write_remainders(name, world, &|path| {
+                path.groups().adopt_group(&store, &group, has_sources)
+            }),
             SentRecord::Displaced { key, displaced } => {
                 let contents = Contents::Displaced { rows_of: store.id };
                 let store = self.open_store(name, &sent.table, Version::default(), contents);
                 let key = displaced.key(&key);
-                self.write_remainders(name, world, &|context| {
-                    context.put_record(&store, &key, Some(&displaced))
+                self.write_remainders(name, world, &|path| {
+                    path.remainders
+                        .put_record(&mut path.buffer, &store, &key, Some(&displaced))
                 })
             }
         }

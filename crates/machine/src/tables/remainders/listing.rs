@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::{Contents, Page, Request, Store, Summary, Totals, Value, stores};
-use crate::command::context::{CommandContext, RowId};
+use crate::command::buffer::RowId;
+use crate::command::write_path::WritePath;
 use crate::state::system::decode;
 use crate::tables::batch::{RowBatch, next_rows};
 use crate::tables::model::remainders::patch::Item;
@@ -19,10 +20,10 @@ const CURSOR_BYTES_MAX: usize = 4 * limits::KEY_BYTES_MAX;
 pub(crate) fn serve(
     catalog: &Catalog,
     state: &dyn StateRead,
-    context: &mut CommandContext<'_>,
+    path: &mut WritePath<'_>,
     request: &Request,
 ) -> Result<Page, Misuse> {
-    let name = &context.tables().version.manifest.application;
+    let name = &path.buffer.tables.version.manifest.application;
     let mut stores = (catalog.stores(name).iter()).filter_map(|store| Some((store, catalog.purpose_of(name, store)?)));
     match request {
         Request::Summary => {
@@ -61,7 +62,7 @@ pub(crate) fn serve(
             }
             Ok(page)
         }
-        Request::Dropped { table, after, limit } => dropped(catalog, state, context, table, cursor(after), *limit),
+        Request::Dropped { table, after, limit } => dropped(catalog, state, path, table, cursor(after), *limit),
     }
 }
 
@@ -124,12 +125,12 @@ fn values_of(store: &Store, key: &Bytes, record: &[u8]) -> Result<Vec<Value>, St
 fn dropped(
     catalog: &Catalog,
     state: &dyn StateRead,
-    context: &mut CommandContext<'_>,
+    path: &mut WritePath<'_>,
     table: &str,
     after: &[u8],
     limit: usize,
 ) -> Result<Page, Misuse> {
-    let name = &context.tables().version.manifest.application;
+    let name = &path.buffer.tables.version.manifest.application;
     let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
     let before = match catalog.detached_step(name, table).filter(|it| it.switched) {
         Some(_) => catalog.inactive_table(name, table),
@@ -150,10 +151,16 @@ fn dropped(
     let mut converted = Default::default();
     for (key, row) in batch.rows {
         let items = match (&reshaped, &narrowed) {
-            _ if has_step => context.values_only_in_old_layout(id, &key, &mut converted),
-            (Some(reshaped), _) => context.dropped_values(RowId::new(table, id, &key), &row, reshaped.from),
-            (None, Some((old, new))) => context.dropped_fields(RowId::new(table, id, &key), &row, old, new),
-            (None, None) => context.values_only_in_source(id, &key),
+            _ if has_step => path.steps().values_only_in_old_layout(id, &key, &mut converted),
+            (Some(reshaped), _) => {
+                path.remainders
+                    .dropped_values(&mut path.buffer, RowId::new(table, id, &key), &row, reshaped.from)
+            }
+            (None, Some((old, new))) => {
+                path.remainders
+                    .dropped_fields(&mut path.buffer, RowId::new(table, id, &key), &row, old, new)
+            }
+            (None, None) => path.moves().values_only_in_source(id, &key),
         };
         if let Err(Misuse::Failed(_)) = items {
             page.unreadable.push(key);

@@ -1,6 +1,6 @@
 //! Remainders, which make conversions and moves reversible.
 //!
-//! Commands maintain the records (`command::context`). This module creates and removes their stores as changes
+//! Commands maintain the records (`command::remainders`). This module creates and removes their stores as changes
 //! progress, and lists their contents.
 
 mod copies;

@@ -1,7 +1,8 @@
 //! Removal of remainders that are purged or have expired, and of stores that are no longer needed.
 
 use super::{PurgeRemainders, Purpose, Store, Totals, stores};
-use crate::command::context::{CommandContext, Tables};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::state::machine::{Machine, World};
 use crate::{Catalog, Conversion, Decision, Index, Misuse, StateError, StateRead, Stop, TableId, refused};
 
@@ -143,9 +144,11 @@ impl Machine {
             keys.push(key.to_vec());
             keys.len() < count
         })?;
-        self.write_remainders(name, world, &|context| {
-            keys.iter()
-                .try_for_each(|key| context.remove_reverted_groups(table, key))
+        self.write_remainders(name, world, &|path| {
+            keys.iter().try_for_each(|key| {
+                path.steps().remove_reverted_steps(table, key)?;
+                path.groups().remove_reverted_groups(table, key)
+            })
         })
     }
 
@@ -154,19 +157,19 @@ impl Machine {
         &mut self,
         name: &str,
         world: &mut World<'_>,
-        write: &dyn Fn(&mut CommandContext<'_>) -> Result<(), Misuse>,
+        write: &dyn Fn(&mut WritePath<'_>) -> Result<(), Misuse>,
     ) -> Result<(), Stop> {
         let catalog = self.catalog.clone();
         let Some(tables) = Tables::of(&catalog, name) else {
             return Ok(());
         };
-        let (time, index) = (self.position.time, self.position.applied);
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        if let Err(Misuse::Stop(stop)) = write(&mut context) {
+        let origin = WriteOrigin::of_entry(WriteCause::RemainderMaintenance, self.position.applied);
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, self.position.time);
+        if let Err(Misuse::Stop(stop)) = write(&mut path) {
             return Err(stop);
         }
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
-        self.commit_indexing(name, indexing, effects, world)
+        let mut writes = path.finish_batch()?;
+        self.commit(&mut writes, &origin, &tables, world.txn)
     }
 
     /// Expires the record `key` if `table` is one of the application's stores.
@@ -183,17 +186,17 @@ impl Machine {
         let Some((store, tables)) = store.zip(Tables::of(&catalog, name)) else {
             return Ok(());
         };
-        let time = self.position.time;
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        let origin = WriteOrigin::of_entry(WriteCause::RemainderMaintenance, index);
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, self.position.time);
         let expired = match store.step() {
-            Some(_) => context.expire_step_remainder(table, key),
-            None => context.expire_group(store, key),
+            Some(_) => path.steps().expire_step_remainder(table, key),
+            None => path.groups().expire_group(store, key),
         };
         if let Err(Misuse::Stop(stop)) = expired {
             return Err(stop);
         }
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
-        self.commit_indexing(name, indexing, effects, world)?;
+        let mut writes = path.finish_batch()?;
+        self.commit(&mut writes, &origin, &tables, world.txn)?;
         Ok(self.remove_idle_stores(name, &*world.txn)?)
     }
 }

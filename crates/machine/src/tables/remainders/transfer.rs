@@ -8,7 +8,8 @@ use bytes::Bytes;
 use super::foreign::Declaration;
 use super::group_transfer::SentGroups;
 use super::{Contents, Purpose, Store, stores};
-use crate::command::context::{RowId, Tables};
+use crate::command::buffer::RowId;
+use crate::command::tables::Tables;
 use crate::log::codec::Codec;
 use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::Replication;
@@ -488,6 +489,8 @@ impl Machine {
         record: &impl Record,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        self.write_remainders(name, world, &|context| context.put_record(store, key, Some(record)))
+        self.write_remainders(name, world, &|path| {
+            path.remainders.put_record(&mut path.buffer, store, key, Some(record))
+        })
     }
 }

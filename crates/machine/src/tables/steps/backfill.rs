@@ -1,6 +1,10 @@
 //! The backfill of steps, at one batch per entry, and their blockers.
 
-use crate::command::context::{CommandContext, Tables};
+use std::collections::BTreeMap;
+
+use crate::command::steps::Steps;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath, unexpected_failure};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::{Prefetched, RowBatch, next_rows};
@@ -10,7 +14,7 @@ use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingStep, RunningSteps, StateError,
-    StateRead, Stop, limits,
+    StateRead, StepStatus, Stop, TableId, limits,
 };
 
 impl Catalog {
@@ -101,27 +105,20 @@ pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) {
 }
 
 /// Processes rows until the batch ends or has cost enough. Returns their number.
-fn visit(
-    context: &mut CommandContext<'_>,
-    running: &RunningSteps,
-    batch: &RowBatch,
-    rows: u64,
-) -> Result<usize, Misuse> {
+fn visit(mut steps: Steps<'_, '_>, running: &RunningSteps, batch: &RowBatch, rows: u64) -> Result<usize, Misuse> {
     let mut visited = 0;
     if let Some((number, _, scan)) = running.current_scan() {
-        while let Some((key, _)) = batch.rows.get(visited).filter(|_| context.may_convert_more()) {
-            context.backfill_step(running.steps[number].store, scan, key)?;
+        while let Some((key, _)) = batch.rows.get(visited).filter(|_| steps.may_convert_more()) {
+            steps.backfill_step(running.steps[number].store, scan, key)?;
             visited += 1;
         }
     } else {
-        context.take_queued_groups(
+        steps.take_queued_groups(
             usize::try_from(rows)
                 .unwrap_or(usize::MAX)
                 .min(limits::CONVERT_ROWS_MAX),
         )?;
     }
-    context.propagate_steps()?;
-    context.displace_duplicates()?;
     Ok(visited)
 }
 
@@ -145,6 +142,19 @@ impl Machine {
         }
     }
 
+    /// Copies the statuses that a set of writes has changed to the catalog, by the id of each step's store.
+    pub(crate) fn record_step_statuses(&mut self, name: &str, statuses: BTreeMap<TableId, StepStatus>) {
+        for (store, status) in statuses {
+            let mut steps = self
+                .catalog_mut()
+                .open_steps_mut(name)
+                .flat_map(|running| &mut running.steps);
+            if let Some(step) = steps.find(|step| step.store == store) {
+                step.status = status;
+            }
+        }
+    }
+
     /// Applies a batch that [`next_batch`] has returned.
     pub(crate) fn fill_steps(
         &mut self,
@@ -163,15 +173,12 @@ impl Machine {
             table: scan.map_or(running.ledger, |(_, table, _)| table),
             batch: &batch,
         };
-        let mut context = CommandContext::writing(tables, &state, world.converter, time, index, (index.0, 0));
-        let visited = visit(&mut context, running, &batch, fill.rows).map_err(|misuse| match misuse {
-            Misuse::Stop(stop) => stop,
-            // A group that cannot be converted is recorded in the ledger, so this error is unexpected.
-            Misuse::Failed(failure) => Stop::Fault(failure.message()),
-        })?;
-        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        let origin = WriteOrigin::of_entry(WriteCause::StepBackfill, index);
+        let mut path = WritePath::new(&origin, tables, &state, world.converter, time);
+        let visited = visit(path.steps(), running, &batch, fill.rows).map_err(unexpected_failure)?;
+        let mut writes = path.finish_batch()?;
         world.converter.end_entry();
-        self.commit_indexing(&fill.application, indexing, effects, world)?;
+        self.commit(&mut writes, &origin, tables, world.txn)?;
         let stored = self
             .catalog_mut()
             .open_steps_mut(&fill.application)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::command::context::expiry_time;
+use crate::command::buffer::expiry_time;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{ReadValue, StateError, StateRead, TableId, limits};
 

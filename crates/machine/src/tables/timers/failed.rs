@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::command::context::timer_version::prepend_member;
+use crate::command::timers::prepend_member;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;

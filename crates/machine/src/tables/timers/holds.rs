@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::command::context::expiry::{effective_expiry, has_holds};
-use crate::command::context::{Tables, expiry_time};
+use crate::command::buffer::{effective_expiry, expiry_time, has_holds};
+use crate::command::tables::Tables;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;

@@ -17,7 +17,7 @@ mod run;
 use bytes::Bytes;
 
 use super::model::timers::{BY_KEY, TIMER_TABLE, by_time, due_key, key_of, load_timer, next_due, parts};
-use crate::command::run::replace_row;
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::{Feature, Outcome, Request, Row, Stop, TableId, TimeMs};
 use queue::{due, due_of_applications};

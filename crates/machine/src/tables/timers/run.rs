@@ -4,10 +4,11 @@ use bytes::Bytes;
 
 use super::application_of;
 use super::failed::TimerFailure;
-use crate::command::context::expiry::has_holds;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::buffer::has_holds;
 use crate::command::internal::Origin;
-use crate::command::run::{WriteOrigin, command_outcome};
+use crate::command::run::command_outcome;
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::quoted;
@@ -15,8 +16,6 @@ use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, load_timer, row_of};
 use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, Stop, TableId, TimeMs, Trap, limits};
 
-/// The command name that a table's feed reports for the deletion of an expired row.
-const EXPIRE: &str = "expire";
 /// The command with which the built-in `documents` application deletes a permanently dropped collection.
 const CLEAR_DROPPED: &str = "clear_dropped";
 
@@ -199,26 +198,24 @@ impl Machine {
         let Some((tables, name)) = tables.and_then(|tables| tables.name(table).map(|name| (tables, name))) else {
             return Ok(false);
         };
-        let seed = (index.0, position as u64);
-        let read = &*world.txn;
-        let mut context = CommandContext::writing(&tables, read, world.converter, self.position.time, index, seed);
-        let mut outcome = match context.delete_expired(name, key, timer.at) {
+        let origin = WriteOrigin {
+            cause: WriteCause::Expiry,
+            index,
+            position,
+        };
+        let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, self.position.time);
+        let mut outcome = match path.delete_expired(name, key, timer.at) {
             Ok(()) => CallOutcome::Done(Bytes::new()),
             Err(misuse) => CallOutcome::Trapped(Trap::Misuse(misuse)),
         };
-        context.index(&mut outcome);
-        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
+        path.finish_call(&mut outcome);
+        let mut writes = path.take_writes();
+        drop(path);
         let outcome = command_outcome(outcome, false)?;
         if let Outcome::Applied(_) = outcome {
-            let command = EXPIRE;
-            let author = WriteOrigin {
-                index,
-                position,
-                command,
-            };
-            self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)?;
+            self.commit(&mut writes, &origin, &tables, world.txn)?;
         }
-        self.report_failure(application, EXPIRE, key, &outcome, None, world);
+        self.report_failure(application, origin.cause.command(), key, &outcome, None, world);
         Ok(!matches!(outcome, Outcome::Applied(_)))
     }
 }

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::calls::Counts;
-use crate::command::run::replace_row;
 use crate::migration::model::precopy::{Cursor, Page, Precopy, item_hash};
+use crate::state::digested_rows::replace_row;
 use crate::state::machine::{Machine, World};
 use crate::state::system::PRECOPY_TABLE;
 use crate::tables::batch::next_rows;

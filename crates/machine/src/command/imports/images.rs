@@ -1,0 +1,83 @@
+//! Writes the rows of a verified migration.
+
+use bytes::Bytes;
+
+use super::Imports;
+use crate::Misuse;
+use crate::command::buffer::RowId;
+use crate::migration::model::journal::RowImage;
+
+impl Imports<'_> {
+    /// Converts a row to the active version's shape. If it is the stored row, this also restores its remainder.
+    pub(super) fn convert_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<Bytes, Misuse> {
+        let (id, shape) = self.tables.find(table)?;
+        if !self.path.buffer.stores().is_empty()
+            && let Some(row) = self.path.buffer.row(id, key)?
+            && (row.shape, &row.document) == (image.shape, &image.document)
+        {
+            return self
+                .path
+                .remainders
+                .in_shape(&mut self.path.buffer, RowId::new(table, id, key), &row, shape);
+        }
+        self.path
+            .buffer
+            .convert(self.tables.version, table, key, &image.document, image.shape, shape)
+    }
+
+    /// Returns a row as it would be stored now: in the active version's shape, and not expiring before the log time.
+    pub(crate) fn as_written(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
+        let (_, shape) = self.tables.find(table)?;
+        let document = if image.shape == shape {
+            image.document.clone()
+        } else {
+            self.convert_image(table, key, image)?
+        };
+        Ok(RowImage {
+            shape,
+            document,
+            expires_at: image.expires_at.map(|at| at.max(self.path.buffer.time)),
+        })
+    }
+
+    /// Records in the catalog that a table's rows may expire.
+    pub(crate) fn mark_expiring(&mut self, table: &str) {
+        if let Some(id) = self.tables.id(table) {
+            self.path.expiry.add_table(id);
+        }
+    }
+
+    /// Writes a row with its expiry time, or deletes it if `image` is `None`. Returns the row as it will be stored.
+    pub(crate) fn write_image(
+        &mut self,
+        table: &str,
+        key: &[u8],
+        image: Option<&RowImage>,
+    ) -> Result<Option<RowImage>, Misuse> {
+        if let Some(image) = image {
+            return self.put_image(table, key, image).map(Some);
+        }
+        self.reset_budgets();
+        self.path.delete(table, key).map(|()| None)
+    }
+
+    /// Writes a row with its expiry time. Returns the row as it will be stored.
+    pub(crate) fn put_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
+        // The size limit of a command does not apply, because one source entry can contain many commands.
+        self.reset_budgets();
+        let image = self.as_written(table, key, image)?;
+        self.put_copy(table, key, &image.document)?;
+        if let Some(at) = image.expires_at {
+            let (id, _) = self.tables.find(table)?;
+            self.path
+                .writer()
+                .set_expiry(id, key, Some(at.0.to_string().as_bytes()))?;
+        }
+        Ok(image)
+    }
+
+    fn reset_budgets(&mut self) {
+        self.path.buffer.replace_written_bytes(0);
+        self.path.buffer.reset_remainder_bytes();
+    }
+}

@@ -1,0 +1,165 @@
+//! An application's tables, as one of its versions sees them.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    ApplicationVersion, Catalog, Cause, ChangeId, Contract, Indexes, Misuse, RowCheck, RunningMoves, Shape, TableId,
+    Upgrade, Version,
+};
+
+/// An application's tables as seen by one version, normally the active one.
+pub(crate) struct Tables<'a> {
+    pub(crate) version: &'a ApplicationVersion,
+    pub(crate) catalog: &'a Catalog,
+    ids: &'a BTreeMap<String, TableId>,
+    /// The previous version, while the upgrade can be reverted. Every write must be convertible to its shapes.
+    pub(crate) before: Option<&'a ApplicationVersion>,
+    /// The version being tested, if any. It may convert rows although it has never been active.
+    pub(crate) candidate: Option<&'a ApplicationVersion>,
+}
+
+impl<'a> Tables<'a> {
+    /// Returns the tables of the application's active version, or `None` if it has no active version.
+    pub(crate) fn of(catalog: &'a Catalog, name: &str) -> Option<Tables<'a>> {
+        let application = catalog.applications.get(name)?;
+        let version = application.versions.get(&application.active?)?;
+        let before = application
+            .reversible
+            .and_then(|change| catalog.upgrade(change)?.from)
+            .and_then(|from| application.versions.get(&from));
+        Some(Tables {
+            version,
+            catalog,
+            ids: &application.tables,
+            before,
+            candidate: None,
+        })
+    }
+
+    /// Returns the tables of the version that was active before a revertible change.
+    pub(crate) fn before(catalog: &'a Catalog, change: ChangeId) -> Option<Tables<'a>> {
+        let upgrade = catalog.upgrade(change)?;
+        let application = catalog.applications.get(&upgrade.application)?;
+        let version = application.versions.get(&upgrade.from?)?;
+        Some(Tables {
+            version,
+            catalog,
+            ids: &upgrade.tables_before,
+            before: None,
+            candidate: None,
+        })
+    }
+
+    /// Returns the tables of an upgrade's target version as they will be after the switch. `ids` maps their names to
+    /// table ids.
+    pub(crate) fn after_upgrade(
+        catalog: &'a Catalog,
+        upgrade: &Upgrade,
+        ids: &'a BTreeMap<String, TableId>,
+    ) -> Option<Tables<'a>> {
+        let application = catalog.applications.get(&upgrade.application)?;
+        let version = application.versions.get(&upgrade.to)?;
+        // A replacement keeps the revert target of the open change.
+        let open = application.reversible.and_then(|open| catalog.upgrade(open));
+        let from = open.unwrap_or(upgrade).from.filter(|_| !upgrade.finalize);
+        Some(Tables {
+            version,
+            catalog,
+            ids,
+            before: from.and_then(|from| application.versions.get(&from)),
+            candidate: Some(version),
+        })
+    }
+
+    /// Returns the version's contract. It is looked up on demand, because few commands need it.
+    pub(crate) fn contract(&self) -> Option<&'a Contract> {
+        let manifest = &self.version.manifest;
+        self.catalog.contract(&manifest.application, manifest.version)
+    }
+
+    /// Returns the contract of another version of the application.
+    pub(crate) fn contract_of(&self, version: Version) -> Option<&'a Contract> {
+        self.catalog.contract(&self.version.manifest.application, version)
+    }
+
+    /// Returns the version of the transform application that runs the contract's jq programs.
+    pub(crate) fn transform(&self) -> Option<&'a ApplicationVersion> {
+        self.catalog.transform_of(self.contract()?)
+    }
+
+    /// Returns the application's secondary indexes, if it has any.
+    pub(crate) fn indexes(&self) -> Option<&'a Indexes> {
+        self.catalog.indexes.get(&self.version.manifest.application)
+    }
+
+    /// Returns the table moves of the application's current upgrade, if any.
+    pub(crate) fn moving(&self) -> Option<&'a RunningMoves> {
+        self.catalog.moving(&self.version.manifest.application)
+    }
+
+    /// Returns another version of the application.
+    pub(crate) fn other_version(&self, version: Version) -> Option<&'a ApplicationVersion> {
+        let application = self.catalog.applications.get(&self.version.manifest.application)?;
+        application.versions.get(&version)
+    }
+
+    pub(crate) fn id(&self, name: &str) -> Option<TableId> {
+        self.ids.get(name).copied()
+    }
+
+    pub(crate) fn name(&self, id: TableId) -> Option<&'a str> {
+        let found = self.ids.iter().find(|(_, known)| **known == id);
+        found.map(|(name, _)| name.as_str())
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<(TableId, Shape), Misuse> {
+        let found = self.version.manifest.table(name).zip(self.ids.get(name));
+        found
+            .map(|(spec, id)| (*id, spec.shape))
+            .ok_or_else(|| Misuse::Failed(Cause::undeclared_table(name)))
+    }
+
+    /// Returns the position of a stream in the manifest.
+    pub(crate) fn stream(&self, name: &str) -> Option<usize> {
+        let streams = &self.version.manifest.streams;
+        streams.iter().position(|stream| stream == name)
+    }
+
+    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
+    pub(crate) fn converter(
+        &self,
+        reader: &'a ApplicationVersion,
+        table: &str,
+        from: Shape,
+        to: Shape,
+    ) -> Option<&'a ApplicationVersion> {
+        self.catalog.converter(reader, self.candidate, table, from, to)
+    }
+
+    /// Returns whether writes are propagated back to the previous version, instead of forward to an upcoming one.
+    pub(crate) fn propagates_back(&self, moving: &RunningMoves) -> bool {
+        // A candidate that is tested before its switch must behave as it would after the switch.
+        moving.switched || self.candidate.is_some()
+    }
+
+    /// Returns whether a move propagates this table's rows to another table.
+    pub(crate) fn is_move_source(&self, table: TableId) -> bool {
+        let is_source = |moving: &RunningMoves| moving.is_source(table, self.propagates_back(moving));
+        self.moving().is_some_and(is_source)
+    }
+
+    /// Returns a table's checks, each with its id and the version that must be able to read the rows. Trial runs of other
+    /// versions are not checked.
+    pub(crate) fn row_checks(&self, table: TableId) -> impl Iterator<Item = (Check<'a>, Version)> + use<'a> {
+        let manifest = &self.version.manifest;
+        let own = self.catalog.checks_of(&manifest.application);
+        own.filter(|checks| checks.from == manifest.version)
+            .filter_map(move |checks| {
+                let (id, check) = checks.tables.iter().find(|(_, check)| check.rows_of == table)?;
+                Some(((*id, check), checks.to))
+            })
+    }
+}
+
+/// A check, with the id of the table that stores the keys of its failed rows.
+pub(crate) type Check<'c> = (TableId, &'c RowCheck);
