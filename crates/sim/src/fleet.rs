@@ -138,6 +138,8 @@ pub struct Fleet {
     network: SimNetwork,
     rng: Rng,
     sizes: Sizes,
+    /// The highest level that the nodes supported when the run began.
+    pub first_level: Level,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
     /// The endpoints that nodes may call, if a workload has a receiver.
@@ -175,6 +177,7 @@ impl Fleet {
             machines: machines.collect::<anyhow::Result<_>>()?,
             rng,
             sizes,
+            first_level: level_max,
             serves_kafka: false,
             endpoints: workloads::endpoints(&script.workloads),
             bucket: script.backup.then(|| {

@@ -327,6 +327,14 @@ impl Replay {
         self.player.read(read)
     }
 
+    /// Describes each index that differs from its recomputation, as of the last applied entry.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn index_differences(&self) -> Result<Vec<String>, Error> {
+        Ok(self.player.machine.index_differences(&self.player.state)?)
+    }
+
     /// Returns an independent copy of the replay at the same index.
     pub(super) fn fork(&mut self) -> Result<Replay, Error> {
         let player = self.player.fork()?;

@@ -1,12 +1,12 @@
 //! Checks that an offline replay of a node's log, using only the node's files, reproduces the state of the running
-//! node.
+//! node, and that the indexes in that state equal their recomputation from the rows.
 
 use std::sync::Arc;
 
 use environment::Environment;
 use host::Registry;
-use machine::{Catalog, Index, LEVEL_MAX, StateDigest};
-use node::replay::Archive;
+use machine::{Catalog, Feature, Index, LEVEL_MAX, StateDigest};
+use node::replay::{Archive, Replay};
 
 use super::Run;
 use crate::fleet::{Machine, Number, data};
@@ -37,7 +37,17 @@ impl Run {
             return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
         let registry = Registry::new(self.fleet.native.clone());
-        replay(environment, &registry, &expected).map_err(|what| (ORACLE, format!("node {number}: {what}")))
+        let replay = replay(environment, &registry, &expected);
+        let replay = replay.map_err(|what| (ORACLE, format!("node {number}: {what}")))?;
+        // Earlier levels remove a row from its indexes if a command changes only its expiry time.
+        if self.fleet.first_level < Feature::HiddenExpiredRows.level() {
+            return Ok(());
+        }
+        let differences = replay.index_differences();
+        match differences.unwrap_or_else(|error| vec![error.to_string()]).first() {
+            Some(what) => Err(("indexes equal their recomputation", format!("node {number}: {what}"))),
+            None => Ok(()),
+        }
     }
 
     /// Picks a serving node. The choice depends on the simulated time, so it varies between runs.
@@ -67,7 +77,7 @@ impl Run {
     }
 }
 
-fn replay(environment: Environment, registry: &Registry, expected: &NodeState) -> Result<(), String> {
+fn replay(environment: Environment, registry: &Registry, expected: &NodeState) -> Result<Replay, String> {
     let failed = |error: node::replay::Error| error.to_string();
     let archive = Archive::open(&environment, &data(), None).map_err(failed)?;
     let mut replay = archive.replay(registry, None, Some(expected.applied)).map_err(failed)?;
@@ -87,5 +97,5 @@ fn replay(environment: Environment, registry: &Registry, expected: &NodeState) -
             expected.applied
         ));
     }
-    Ok(())
+    Ok(replay)
 }

@@ -8,6 +8,7 @@
 //! active version keeps serving.
 
 mod backfill;
+mod recompute;
 
 use bytes::Bytes;
 
