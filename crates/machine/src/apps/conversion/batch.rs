@@ -50,7 +50,7 @@ impl Machine {
         world.converter.end_entry();
         let (examined, count) = (converted.examined, converted.rows.len() as u64);
         let more = found.more || examined < all as u64;
-        // The buffer has the stored rows, from which it updates their remainders, so these are written separately.
+        // Remainders are updated against the stored rows, so the converted rows bypass the buffer.
         for (key, row) in converted.rows {
             replace_row(&mut self.position.digest, world.txn, id, &key, Some(row))?;
         }

@@ -36,7 +36,7 @@ impl<'a> RowBuffer<'a> {
         self.convert_by(version, table, key, document, from, to)
     }
 
-    /// Converts a document with the version returned by [`Tables::converter`]. Fails if that is `None`.
+    /// Converts a document with the version returned by `Tables::converter`. Fails if that is `None`.
     pub(crate) fn convert_by(
         &mut self,
         version: Option<&'a ApplicationVersion>,

@@ -8,7 +8,7 @@ use crate::tables::model::timers::parts;
 use crate::{Catalog, DOCUMENTS, Feature, Index, Misuse, Row, StateError, StateRead, TableId, TimeMs};
 
 /// Returns the expiry time that a row of the timer table stores. The row begins with the time of the next deletion
-/// attempt. If the deletion was postponed, or the row has a [stamp](timers::stamp), the original expiry time follows.
+/// attempt. If the deletion was postponed, or the row has a [stamp](crate::tables::model::timers::holds::stamp), the original expiry time follows.
 pub(crate) fn expiry_time(timer: &[u8]) -> Option<TimeMs> {
     let (next_attempt, rest) = timer.split_first_chunk()?;
     Some(TimeMs(u64::from_be_bytes(*rest.first_chunk().unwrap_or(next_attempt))))

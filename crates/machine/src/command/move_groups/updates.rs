@@ -159,11 +159,7 @@ impl<'a> MoveGroups<'_, 'a> {
             let [old, new] = [&before, &after].map(|rows| row_of(rows, one.stored_move().from));
             is_unknown |= self.key_for(*one, new)?.is_none() && self.key_for(*one, old)?.is_some();
         }
-        // An anchor is a copy of the source rows, which a later version compares with the current ones. It cannot be used
-        // if one of them was deleted, because it would retain deleted data. It also cannot be used if there were none,
-        // because a row that is created and deleted again would leave no difference.
-        let can_anchor = !before.is_empty() && before.iter().all(|row| row_of(&after, row.table).is_some());
-        if may_defer && can_anchor && is_unknown {
+        if may_defer && is_unknown && can_anchor(&before, &after) {
             (group.anchor, group.is_rewritten) = (Some(before), true);
             return self.insert_group(store, &group);
         }
@@ -324,6 +320,14 @@ fn has_key_program<'a>(buffer: &RowBuffer<'a>, one: DirectedMove<'a>) -> bool {
         }
         Some(_) => buffer.tables.other_version(one.moving.to).is_some(),
     }
+}
+
+/// Returns whether the source rows `before` can be a group's anchor, which a later version compares with the current rows.
+///
+/// An anchor is a copy. If one of its rows was deleted, it would retain deleted data. If it had no rows, a row that is
+/// created and deleted again would leave no difference to detect.
+fn can_anchor(before: &[SourceRow], after: &[SourceRow]) -> bool {
+    !before.is_empty() && before.iter().all(|row| row_of(after, row.table).is_some())
 }
 
 /// Adds the source rows `stored` to an anchored group's detours, if replacing them with `after` would hide a change.

@@ -26,6 +26,8 @@ pub(crate) struct PendingWrites {
 
 /// The changes to the catalog and to the machine's caches that accompany a set of writes.
 struct Updates {
+    /// Whether a changed row still awaits its index entries.
+    has_unindexed_rows: bool,
     recreated: BTreeSet<(TableId, Bytes)>,
     has_changed_timers: bool,
     has_changed_calls: bool,
@@ -61,6 +63,7 @@ impl WritePath<'_> {
 
     fn take_updates(&mut self) -> Box<Updates> {
         Box::new(Updates {
+            has_unindexed_rows: self.buffer.has_unindexed_rows(),
             recreated: self.buffer.take_recreated(),
             has_changed_timers: self.timers.has_changed(),
             has_changed_calls: self.calls.has_changed(),
@@ -88,6 +91,10 @@ impl Machine {
         debug_assert!(
             effects.events.is_empty() || matches!(origin.cause, WriteCause::Command(_)),
             "only commands emit events"
+        );
+        debug_assert!(
+            !stages.has(Stage::Indexes) || updates.as_ref().is_none_or(|updates| !updates.has_unindexed_rows),
+            "writes are finished before they are committed"
         );
         // A feed compares each write with the stored row, so this precedes the writes.
         let changes = if stages.has(Stage::Feeds) && !self.catalog.feeds.is_empty() {

@@ -37,10 +37,6 @@ impl WritePath<'_> {
             !stages.has(Stage::Indexes) || !self.buffer.has_unindexed_rows(),
             "every stage indexes its own writes"
         );
-        debug_assert!(
-            !stages.has(Stage::Steps) || stages.has(Stage::Displacement) || self.step_changes.is_empty(),
-            "the steps process their own writes"
-        );
         if stages.has(Stage::Uniqueness) {
             return self.indexes.refusal(&self.buffer);
         }

@@ -103,7 +103,7 @@ impl<'a> WritePath<'a> {
         MoveGroups::new(
             &mut self.buffer,
             &mut self.timers,
-            &mut self.expiry,
+            &self.expiry,
             &mut self.remainders,
             &mut self.group_changes,
         )

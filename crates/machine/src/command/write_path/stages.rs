@@ -110,12 +110,14 @@ impl<'n> WriteCause<'n> {
             WriteCause::Replication => const { COMMIT.with(&[Indexes, Moves, Steps]) },
             // It writes only timers.
             WriteCause::ConfiguredTimers => COMMIT,
-            // The remaining causes change no row that the active version reads, and update the indexes themselves. A
-            // store that they empty stays in the catalog until another cause or their caller removes it.
+            // The remaining causes change no document as the active version reads it, and update the indexes themselves.
+            // A store that they empty stays in the catalog until another cause or their caller removes it.
             WriteCause::IndexBackfill => const { Stages::NONE.with(&[Displacement]) },
+            // It displaces duplicates while it moves the rows.
             WriteCause::MoveBackfill => const { Stages::NONE.with(&[Steps]) },
             WriteCause::StepBackfill => const { Stages::NONE.with(&[Steps, Displacement]) },
-            // A conversion can change index entries, but does not displace the duplicates that result.
+            // A conversion can change index entries, but does not displace the duplicates that result. It stores the
+            // converted rows itself, so a stage of the commit would not see them.
             WriteCause::CheckBackfill | WriteCause::Conversion | WriteCause::RemainderMaintenance => Stages::NONE,
         }
     }

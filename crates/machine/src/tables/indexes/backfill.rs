@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
@@ -9,7 +11,7 @@ use crate::state::machine::{Machine, World};
 use crate::tables::checks::next_check;
 use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
+    BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex, Row,
     Stop, StoredIndex, TableId, TimeMs, limits, refused,
 };
 
@@ -82,6 +84,38 @@ fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
     (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { pending: ahead })
 }
 
+/// Indexes rows until they end, or the entry has written enough. Returns their number.
+fn index_rows(
+    path: &mut WritePath<'_>,
+    id: TableId,
+    index: &StoredIndex,
+    rows: &[(Bytes, Row)],
+) -> Result<usize, Stop> {
+    let catalog = path.buffer.tables.catalog;
+    let has_elements = catalog.has(Feature::ElementIndexes) && index.spec.element_field().is_some();
+    for (indexed, (key, row)) in rows.iter().enumerate() {
+        // The entries of a row's elements can be many times as large as the row.
+        if has_elements && path.buffer.written_bytes() >= limits::CONVERT_BYTES_MAX {
+            return Ok(indexed);
+        }
+        let listed = path
+            .indexes
+            .index_row(&mut path.buffer, &mut path.remainders, id, index, key, Some(row));
+        // Each row is finished separately, because only the duplicates that remain are sampled.
+        let listed = listed.and_then(|()| path.finish());
+        match listed.and_then(|_| path.indexes.sample_duplicate(&path.buffer, id, index, key)) {
+            Ok(()) => {}
+            // In a rescan, a row that cannot be converted keeps its entry.
+            Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
+            Err(Misuse::Stop(stop)) => return Err(stop),
+            // Without `Feature::UniqueValues`, conversion failures are recorded with the index, so this error is
+            // unexpected.
+            Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
+        }
+    }
+    Ok(rows.len())
+}
+
 impl Machine {
     /// Backfills the next batch of rows into an index. Refuses a batch that is not the one due.
     pub(crate) fn fill_index(
@@ -114,35 +148,8 @@ impl Machine {
         let time = self.position.time;
         let origin = WriteOrigin::of_entry(WriteCause::IndexBackfill, index);
         let mut path = WritePath::new(&origin, &tables, &*world.txn, world.converter, time);
-        let has_elements = catalog.has(Feature::ElementIndexes) && stored.spec.element_field().is_some();
-        let mut indexed = 0;
-        for (key, row) in &found.rows {
-            // The entries of a row's elements can be many times as large as the row.
-            if has_elements && path.buffer.written_bytes() >= limits::CONVERT_BYTES_MAX {
-                found.more = true;
-                break;
-            }
-            indexed += 1;
-            let listed = path.indexes.index_row(
-                &mut path.buffer,
-                &mut path.remainders,
-                fill.index,
-                stored,
-                key,
-                Some(row),
-            );
-            // Each row is finished separately, because only the duplicates that remain are sampled.
-            let listed = listed.and_then(|()| path.finish());
-            match listed.and_then(|_| path.indexes.sample_duplicate(&path.buffer, fill.index, stored, key)) {
-                Ok(()) => {}
-                // In a rescan, a row that cannot be converted keeps its entry.
-                Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
-                Err(Misuse::Stop(stop)) => return Err(stop),
-                // Without `Feature::UniqueValues`, conversion failures are recorded with the index, so this error is
-                // unexpected.
-                Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
-            }
-        }
+        let indexed = index_rows(&mut path, fill.index, stored, &found.rows)?;
+        found.more |= indexed < found.rows.len();
         found.rows.truncate(indexed);
         let mut writes = path.take_writes();
         drop(path);
