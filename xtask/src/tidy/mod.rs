@@ -1,10 +1,11 @@
 //! Checks the lengths of files and functions, file names, the paths and links in documents, that every limit is tested,
-//! and that no code parses messages.
+//! that no code parses messages, and that no released pin has changed.
 
 mod exemptions;
 mod limits;
 mod links;
 mod messages;
+mod pins;
 
 use std::fs;
 use std::path::Path;
@@ -54,6 +55,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     }
     problems.extend(exemptions.unused());
     problems.extend(limits.problems());
+    problems.extend(pins::check(root)?);
     if root.join("ARCHITECTURE.md").exists() {
         problems.extend(check_architecture(root, &repository::read(root, "ARCHITECTURE.md")?));
     }
