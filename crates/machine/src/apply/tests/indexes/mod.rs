@@ -1,6 +1,7 @@
 //! Tests of maintaining, backfilling and dropping secondary indexes.
 
 mod elements;
+mod recompute;
 mod unique;
 
 use proptest::prelude::*;
