@@ -119,3 +119,14 @@ fn level_1_and_native_versions_require_all_voters() {
     run.ready(2, change);
     assert_eq!(run.next_without(change, DOWN), None, "its binary may lack the version");
 }
+
+#[test]
+fn blocker_offers_exclusion_from_level_2() {
+    for (level, is_offered) in [(1, false), (2, true)] {
+        let (run, change) = Run::planned_for_three(Level(level));
+        let BlockerKind::Report { without, .. } = first_blocker(&run, change) else {
+            panic!("the change is not waiting for a report")
+        };
+        assert_eq!(without, is_offered.then_some(change));
+    }
+}

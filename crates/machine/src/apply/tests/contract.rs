@@ -12,6 +12,8 @@ pub(super) fn transformed(call: &Call<'_>) -> CallOutcome {
     let (program, document) = payload[4..].split_at(length);
     match program {
         b"fail" => CallOutcome::Refused(Bytes::from_static(b"it cannot")),
+        b"empty" => CallOutcome::Refused(Bytes::from_static(b"no output")),
+        b"[empty\n]" => CallOutcome::Done(Bytes::from_static(b"[]")),
         b"loop" => CallOutcome::Trapped(Trap::Fuel),
         program => CallOutcome::Done([document, program].concat().into()),
     }

@@ -91,3 +91,20 @@ fn requests_are_readable_without_applying() {
     assert!(!RequestView::is_request_entry(&tick) && RequestView::all(&tick).unwrap().is_none());
     assert!(!RequestView::is_request_entry(&[]));
 }
+
+#[test]
+fn forcing_stores_row_schemas_from_level_4() {
+    for (level, is_stored) in [(3, false), (4, true)] {
+        let mut run = Run::with_notes_at(Level(level), &[]);
+        let contract = Contract {
+            row_schemas: [("notes".into(), RowSchema::new(r#"{"type":"object"}"#.into()))].into(),
+            ..Contract::default()
+        };
+        let forced = run
+            .machine
+            .force_version(Run::manifest(2, 1, &[]), contract, Code::Native);
+        assert_eq!(forced, Ok(vec![]));
+        let schema = run.machine.catalog().row_schema("notes", Version(2), "notes");
+        assert_eq!(schema.is_some(), is_stored);
+    }
+}

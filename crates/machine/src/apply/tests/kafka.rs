@@ -481,3 +481,48 @@ fn compaction_finds_keys_of_any_level() {
         assert_eq!(run.retained_offsets(), [4, 5, 6, 7]);
     }
 }
+
+#[test]
+fn maximum_lag_applies_from_level_3() {
+    for (level, retained) in [(2, &[0, 1][..]), (3, &[1])] {
+        let mut run = Run::at(Level(level));
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("min.compaction.lag.ms", "1000"),
+            ("max.compaction.lag.ms", "100"),
+        ];
+        assert_eq!(run.create("t", 1, &configs), "done");
+        run.operate(keyed("t", None, &["a=1", "a=2"])).unwrap();
+        run.clean_after(500);
+        assert_eq!(run.retained_offsets(), retained);
+    }
+}
+
+#[test]
+fn audit_versions_are_free_from_level_3() {
+    for (level, decision) in [(2, "topic_exists"), (3, "done")] {
+        assert_eq!(Run::at(Level(level)).create("audit.v1", 1, &[]), decision);
+    }
+}
+
+#[test]
+fn ignored_values_are_removed_from_level_3() {
+    let change = |configs: &[(&str, &str)]| {
+        let configs = configs
+            .iter()
+            .map(|(name, value)| (name.to_string(), Some(value.to_string())));
+        ChangeTopic {
+            topic: "t".into(),
+            step: TopicStep::Create {
+                partitions: 1,
+                configs: configs.collect(),
+            },
+        }
+    };
+    let configs = [("retention.ms", "5"), ("max.compaction.lag.ms", "soon")];
+    for (level, retained) in [(2, 2), (3, 1)] {
+        let run = Run::at(Level(level));
+        let cleaned = change(&configs).without_ignored_values(run.machine.catalog());
+        assert_eq!(cleaned, change(&configs[..retained]));
+    }
+}

@@ -3,7 +3,7 @@
 use super::Run;
 use crate::kafka::*;
 use crate::limits::*;
-use crate::{Level, Offset};
+use crate::{Body, CommitConsumer, Decision, Level, Offset};
 
 impl Run {
     fn in_group(&mut self, step: GroupStep) -> Result<u64, Code> {
@@ -286,4 +286,42 @@ fn deleted_offset_creates_no_group() {
         (offsets[0].offset, offsets[0].metadata) = (None, "ballast".into());
     }
     assert_eq!((run.in_group(step), run.machine.kafka().groups.size()), (Ok(0), 0));
+}
+
+#[test]
+fn deleted_offset_drops_metadata_from_level_3() {
+    for (level, retained) in [(2, 1), (3, 0)] {
+        let (mut run, mut step) = (Run::at(Level(level)), commit(None, "t", 1));
+        run.create("t", 1, &[]);
+        run.in_group(step.clone()).unwrap();
+        if let GroupStep::Commit { offsets, .. } = &mut step {
+            (offsets[0].offset, offsets[0].metadata) = (None, "ballast".into());
+        }
+        run.in_group(step).unwrap();
+        assert_eq!(run.machine.kafka().groups["G/1"].metadata.len(), retained);
+    }
+}
+
+#[test]
+fn group_offsets_limit_consumers_below_level_3() {
+    for (level, refusal) in [(2, Some("too_many_consumers")), (3, None)] {
+        let mut run = Run::with_notes_at(Level(level), &[]);
+        let commits = (0..CONSUMERS_MAX).map(|number| Operation::Group {
+            group: number.to_string(),
+            step: commit(None, "notes.log", 1),
+        });
+        assert!(run.operate_all(commits).iter().all(Result::is_ok));
+        let decision = run.control(Body::CommitConsumer(CommitConsumer {
+            stream: "notes.log".into(),
+            consumer: "named".into(),
+            offset: Offset(0),
+            expected: None,
+            reset: false,
+        }));
+        let code = match decision {
+            Decision::Refused { code, .. } => Some(code),
+            _ => None,
+        };
+        assert_eq!(code, refusal);
+    }
 }

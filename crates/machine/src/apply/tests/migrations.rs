@@ -241,3 +241,16 @@ fn paused_following_migration_names_its_blocker() {
         BlockerKind::Source { paused: true, .. }
     ));
 }
+
+#[test]
+fn program_without_output_filters_from_level_3() {
+    for (level, left_out) in [(2, 0), (3, 1)] {
+        let (mut run, mut plan) = (Run::with_transform_at(Level(level)), plan(1, true));
+        plan.tables[0].program = "empty".into();
+        let change = run.migrating(plan);
+        assert_eq!(run.take(change, "", "r1", &[("a", Some("1"))], None), "");
+        let (_, progress) = run.arrived(change);
+        assert_eq!((progress.left_out, progress.stuck.is_some()), (left_out, level == 2));
+        assert!(run.table("notes").is_empty());
+    }
+}

@@ -280,3 +280,39 @@ fn preview_reports_reverted_values() {
     let check = preview.checks.iter().find(|check| check.name == "remainders").unwrap();
     assert!(check.what.contains("app remainders notes notes"), "{check:?}");
 }
+
+#[test]
+fn finalization_promises_report_from_level_4() {
+    for (level, is_promised) in [(3, false), (4, true)] {
+        let run = Run::with_notes_at(Level(level), &[]);
+        let preview = preview_of(&run, &plan_of(Run::manifest(2, 2, &[1]), true), Safeguards::default());
+        let warning = preview.checks.iter().find(|check| check.name == "way_back").unwrap();
+        assert_eq!(warning.what.contains("reported afterwards"), is_promised, "{warning:?}");
+    }
+}
+
+#[test]
+fn skipped_move_warns_from_level_4() {
+    for (level, warns) in [(3, false), (4, true)] {
+        let run = Run::with_notes_at(Level(level), &[]);
+        let mut manifest = Run::manifest(3, 1, &[]);
+        manifest.tables.push(TableSpec {
+            name: "colors".into(),
+            ..manifest.tables[0].clone()
+        });
+        let skipped = TableMove {
+            from: "shades".into(),
+            to: "colors".into(),
+            since: Version(2),
+            forward: Direction::default(),
+            back: Direction::default(),
+        };
+        let contract = Some(Box::new(Contract {
+            moves: vec![skipped],
+            ..Contract::default()
+        }));
+        let preview = preview_of(&run, &plan_of(manifest, false), Safeguards { contract, ..ON_TRAP });
+        let expected = Vec::from_iter(warns.then_some(("tables", Verdict::Warning)));
+        assert_eq!(findings(&preview), expected, "{preview:?}");
+    }
+}

@@ -707,3 +707,22 @@ fn endless_rehearsal_reports_requested_count() {
         "{blocker:?}"
     );
 }
+
+#[test]
+fn timers_are_rehearsed_from_level_3() {
+    for (level, timers) in [(2, 0), (3, 1)] {
+        let mut run = Run::with_notes_at(Level(level), &[]);
+        let change = planned(&mut run, plan());
+        run.ready(1, change);
+        run.ready(2, change);
+        run.notes.act = Some(|context| context.put(TIMERS, b"t", br#"{"at_ms":9000,"command":"put","payload":7}"#));
+        let mut rehearser = RecordingRehearser::default();
+        rehearser.notes.act = run.notes.act;
+        let mut fixture = RehearsalRun { run, rehearser };
+        fixture.open(change, Index(0)).unwrap();
+        fixture.command("put", "");
+        assert_eq!(fixture.rehearser.seen.len(), 1);
+        let (old, new) = &fixture.rehearser.schedules;
+        assert_eq!((old.timers.len(), new.timers.len()), (timers, timers));
+    }
+}

@@ -62,3 +62,24 @@ fn pages_are_prefixes_despite_own_writes() {
     });
     assert_eq!(run.outcome("put", "a b"), "applied ");
 }
+
+#[test]
+fn bounded_scan_skips_no_later_rows() {
+    for (level, outcome) in [(3, "failed fuel_exhausted"), (4, "applied ")] {
+        let mut run = Run::with_notes_at(Level(level), &[]);
+        run.notes.act = Some(|context| {
+            context.put("notes", b"z", &vec![b'x'; 256 << 10])?;
+            context.put("/until/notes", b"z", b"5000")
+        });
+        assert_eq!(run.outcome("put", ""), "applied ");
+        run.time = 5000;
+        // Below level 4, each scan reads past the command's own rows, and is charged for the expired row.
+        run.notes.act = Some(|context| {
+            for key in [b"a", b"b", b"c"] {
+                context.put("notes", key, b"1")?;
+            }
+            (0..300).try_for_each(|_| context.scan("notes", b"", None, 1, false).map(drop))
+        });
+        assert_eq!(run.outcome("put", ""), outcome);
+    }
+}

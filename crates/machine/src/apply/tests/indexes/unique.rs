@@ -197,3 +197,25 @@ fn last_live_duplicate_frees_one_value() {
     assert_eq!((run.scanned("url", "").len(), stored(&run).duplicates), (1, 0));
     assert_eq!(run.machine.digest().rows, run.summed());
 }
+
+#[test]
+fn rescan_keeps_entries_of_unconvertible_rows() {
+    let mut run = with_unique_index(Level(2));
+    assert_eq!(put(&mut run, "a", "[1]"), APPLIED);
+    // Version 4 inherits the index of version 2, but cannot convert the row.
+    for version in [2, 4] {
+        let change = run.prepared((version, 2, &[1]), &[index("url", "/url", true)]);
+        while run.fill(10) {}
+        assert_eq!(run.step(change, Step::Switch), "done");
+        assert_eq!(run.step(change, Step::Finalize), "done");
+    }
+    let entries = |run: &Run| {
+        let mut indexes = run.stored_indexes().into_iter();
+        let (id, index) = indexes.find(|(_, index)| index.shape == Shape(2)).unwrap();
+        (run.rows_in(id), index.failed, index.done.is_some())
+    };
+    enable(&mut run, Feature::UniqueValues);
+    assert_eq!(entries(&run), (2, 0, false));
+    while run.fill(10) {}
+    assert_eq!(entries(&run), (2, 0, true));
+}

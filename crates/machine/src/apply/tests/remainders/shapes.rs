@@ -212,3 +212,14 @@ fn retained_bytes_of_a_command_are_limited() {
     };
     assert_eq!(failure.code().name(), "effects_too_large");
 }
+
+#[test]
+fn verification_converts_through_reverted_versions() {
+    let mut shop = switched();
+    shop.step(Step::Revert);
+    // No single version converts the row from shape 2 to shape 3.
+    shop.plan(&shape(3, &[1]));
+    let (rows, is_equal) = (&shop.run.rows, |one: &[u8], other: &[u8]| one == other);
+    let verified = verify_rows(shop.catalog(), shop.change, rows, &mut shop.code(), &is_equal, &|| true).unwrap();
+    assert_eq!((verified.rows, verified.failed), (1, 0), "{verified:?}");
+}

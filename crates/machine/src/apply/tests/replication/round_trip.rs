@@ -57,8 +57,8 @@ fn only_parts_may_lead_to_other_rows() {
     }
 }
 
-#[test]
-fn back_key_of_a_move_is_checked() {
+/// Returns a pair whose target's version moves the rows of [`with_wrong_keys`] to other keys.
+fn with_moved_keys() -> Pair {
     let direction = |key: &str| Direction {
         key: Some(MoveProgram::Jq { text: key.into() }),
         document: None,
@@ -73,6 +73,27 @@ fn back_key_of_a_move_is_checked() {
     let mut pair = with_wrong_keys();
     pair.target = cluster(8, 2, vec![rekey]);
     pair.mapping = from_version(&pair.target, 1).unwrap();
+    pair
+}
+
+#[test]
+fn back_key_of_a_move_is_checked() {
+    let mut pair = with_moved_keys();
     pair.migrate(true);
     assert_eq!(irreversible(&pair), 3);
+}
+
+#[test]
+fn takeover_requires_key_programs_from_level_4() {
+    let mut pair = with_moved_keys();
+    pair.migrate(true);
+    pair.target.notes.missing = Some("notes");
+    let (reason, lifted) = (String::new(), true);
+    let step = Body::StepTakeover(StepTakeover {
+        change: pair.change,
+        step: TakeoverStep::Fail { reason, lifted },
+    });
+    assert!(pair.target.entry(step.clone()).is_ok());
+    level::enable(&mut pair.target, Feature::Remainders);
+    assert!(matches!(pair.target.entry(step), Err(Stop::Park(_))));
 }

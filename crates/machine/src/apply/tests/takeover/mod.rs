@@ -1,5 +1,6 @@
 //! Tests of takeovers, in which one cluster starts to serve another cluster's clients.
 
+mod access;
 mod calls;
 mod lineage;
 
