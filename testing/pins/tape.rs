@@ -201,7 +201,7 @@ pub(crate) enum Ending {
     TooDeep,
     /// The call ended with the error of its latest failed operation.
     Misused,
-    /// The host reported a failure of its own.
+    /// The host reported a failure that no operation had returned.
     Failed {
         failure: Failure,
     },

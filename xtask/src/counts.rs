@@ -31,7 +31,7 @@ const INCREASE_PERCENT_MAX: f64 = 3.0;
 const UNUSED_CRATES: [&str; 4] = ["seachange", "seachange-edge", "seachange-node", "seachange-server"];
 
 /// Instructions per operation, by workload.
-type Counts = BTreeMap<String, u64>;
+type Counts = BTreeMap<String, f64>;
 
 /// Counts all workloads, and compares them with the latest release.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
@@ -43,7 +43,11 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         return Ok(());
     };
     let baseline = count_all(&released, &root.join(WORK_DIR).join("released"))?;
-    let found = count_all(&build(cargo(root))?, &root.join(WORK_DIR).join("current"))?;
+    // Cargo also builds the package's binary, which is partly unoptimized here and must not replace a release build.
+    let mut current = cargo(root);
+    current.env("CARGO_BUILD_BUILD_DIR", root.join("target"));
+    current.env("CARGO_TARGET_DIR", root.join(WORK_DIR).join("build"));
+    let found = count_all(&build(current)?, &root.join(WORK_DIR).join("current"))?;
     print!("{}", table(&baseline, &found));
     repository::report("counts", &compare(&baseline, &found))
 }
@@ -91,7 +95,7 @@ fn build(mut cargo: Command) -> anyhow::Result<PathBuf> {
 /// Returns the problems. A workload that the release lacks has no limit yet.
 fn compare(baseline: &Counts, found: &Counts) -> Vec<String> {
     let version = LATEST.version;
-    let problem = |(name, before): (&String, &u64)| {
+    let problem = |(name, before): (&String, &f64)| {
         let Some(now) = found.get(name) else {
             return Some(format!(
                 "the workload {name} of release {version} is missing. Restore it."
@@ -100,7 +104,7 @@ fn compare(baseline: &Counts, found: &Counts) -> Vec<String> {
         let percent = percent(*before, *now);
         (percent > INCREASE_PERCENT_MAX).then(|| {
             format!(
-                "{name} takes {now} instructions per operation, {percent:.1} % more than in release {version}. The limit \
+                "{name} takes {now:.1} instructions per operation, {percent:.1} % more than in release {version}. The limit \
                  is {INCREASE_PERCENT_MAX} %. To find the additional work, compare the output of callgrind_annotate for \
                  {WORK_DIR}/current/{name}.out and {WORK_DIR}/released/{name}.out."
             )
@@ -109,14 +113,17 @@ fn compare(baseline: &Counts, found: &Counts) -> Vec<String> {
     baseline.iter().filter_map(problem).collect()
 }
 
-fn percent(before: u64, now: u64) -> f64 {
-    (now as f64 - before as f64) * 100.0 / before as f64
+fn percent(before: f64, now: f64) -> f64 {
+    (now - before) * 100.0 / before
 }
 
 fn table(baseline: &Counts, found: &Counts) -> String {
-    let row = |(name, now): (&String, &u64)| match baseline.get(name) {
-        Some(before) => format!("{name:<20} {now:>8} {before:>8} {:>+7.2} %\n", percent(*before, *now)),
-        None => format!("{name:<20} {now:>8}\n"),
+    let row = |(name, now): (&String, &f64)| match baseline.get(name) {
+        Some(before) => format!(
+            "{name:<20} {now:>8.0} {before:>8.0} {:>+7.2} %\n",
+            percent(*before, *now)
+        ),
+        None => format!("{name:<20} {now:>8.0}\n"),
     };
     let rows: String = found.iter().map(row).collect();
     format!("{:<20} {:>8} {:>8}\n{rows}", "per operation", "now", LATEST.version)
@@ -133,7 +140,10 @@ fn count_all(executable: &Path, directory: &Path) -> anyhow::Result<Counts> {
         let invalid = || format!("expected a name and a number of operations, found {line:?}");
         let (name, operations) = line.split_once(' ').with_context(invalid)?;
         let operations: std::num::NonZeroU64 = operations.parse().with_context(invalid)?;
-        anyhow::Ok((name.to_owned(), count(executable, name, directory)? / operations))
+        anyhow::Ok((
+            name.to_owned(),
+            count(executable, name, directory)? as f64 / operations.get() as f64,
+        ))
     };
     // Counts do not depend on the load of the machine, so the workloads run in parallel.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -173,8 +183,11 @@ fn total(text: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn counts(pairs: &[(&str, u64)]) -> Counts {
-        pairs.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
+    fn counts(pairs: &[(&str, u32)]) -> Counts {
+        pairs
+            .iter()
+            .map(|(name, count)| ((*name).to_owned(), f64::from(*count)))
+            .collect()
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::test_runner::{self, Outcome, Scope, Test};
 use options::Options;
 use tally::Tally;
 
-/// How often each test of a group runs.
+/// The number of copies and runs of each test in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Load {
     /// The number of processes that run at a time.
@@ -50,6 +50,9 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         releases::run(root)?;
         Scope::All
     } else {
+        if options.filters.is_empty() {
+            releases::provide_latest(root)?;
+        }
         Scope::Default
     };
     let mut tests = test_runner::runnable(root, scope, &options.filters)?;

@@ -142,7 +142,7 @@ impl<'a> RowBuffer<'a> {
         self.effects.bytes += bytes;
     }
 
-    /// Replaces the count of written bytes, and returns the previous one. Derived writes have a budget of their own.
+    /// Replaces the count of written bytes, and returns the previous one. Derived writes have a separate budget.
     pub(crate) fn replace_written_bytes(&mut self, bytes: usize) -> usize {
         std::mem::replace(&mut self.effects.bytes, bytes)
     }
