@@ -3,6 +3,7 @@
 #include "abi.h"
 #include "heap.h"
 #include "key_map.h"
+#include "prefetched.h"
 
 // The size of the buffer for a page. A larger row is read again, into a buffer of its own size.
 #define PAGE_BYTES ((size_t)32 << 10)
@@ -17,6 +18,8 @@ typedef struct Writes {
     struct Writes *next;
     Buffer table;
     size_t cursors, index_cursors;
+    // The list of a command's cursors whose pages may have rows that have not been taken.
+    Cursor *prefetching;
     uint32_t version;
     // A header and the key for each write. While `index_cursors` is 0, only the last write is retained.
     Buffer log;
@@ -36,11 +39,14 @@ typedef struct {
 
 struct Cursor {
     Buffer source, start, end;
-    bool has_end, reverse, is_index;
+    const Schema *schema;
+    bool has_end, reverse, is_index, can_write;
     // Only in an index can a write move a row that has been returned ahead of the cursor.
     bool skips_rewritten;
     uint32_t rows_left;
     Writes *writes;
+    // The cursor's neighbours in `writes->prefetching`. The link points to this cursor, and is null outside the list.
+    Cursor *next, **link;
     // The version at which the rest of the page was last known to be current.
     uint32_t version;
     // The version at which each row was returned, if `skips_rewritten` is set.
@@ -48,6 +54,7 @@ struct Cursor {
     // The current page, of which the rows before `offset` have been taken. It is null before the first one.
     uint8_t *page;
     size_t page_bytes, offset;
+    uint32_t page_read;
     // The number of rows that were requested for the page, and the number that have been taken from it.
     uint32_t page_rows, taken_rows;
     // The position and the key of the last row that was taken. Both point into the page.
@@ -55,6 +62,8 @@ struct Cursor {
 };
 
 static Writes *tracked_tables;
+// The total length of the `prefetching` lists.
+static size_t prefetching_cursors;
 
 // Returns the link that points to a table's writes, or the null link at the end of the list.
 static Writes **find_writes(Slice table) {
@@ -95,7 +104,54 @@ static uint32_t version_of(Writes *writes, Slice key) {
     return key_map_get(&writes->written, key);
 }
 
-Cursor *cursor_open(Range range, bool can_write) {
+// Takes a byte string that is preceded by its length from the page.
+static Slice take_slice(Cursor *cursor) {
+    Slice slice = {cursor->page + cursor->offset + 4, 0};
+    memcpy(&slice.length, cursor->page + cursor->offset, 4);
+    cursor->offset += 4 + slice.length;
+    return slice;
+}
+
+// Takes the next row from the page, and returns its position.
+static inline Slice take_row(Cursor *cursor, StoredRow *row) {
+    Slice position = take_slice(cursor);
+    size_t skipped = cursor->is_index ? 2 + (size_t)(position.bytes[0] << 8 | position.bytes[1]) : 0;
+    Slice key = {position.bytes + skipped, position.length - skipped};
+    *row = (StoredRow){slice_of(&cursor->writes->table), key, take_slice(cursor), cursor->schema, cursor->page_read};
+    return position;
+}
+
+static void start_prefetching(Cursor *cursor) {
+    cursor->link = &cursor->writes->prefetching;
+    cursor->next = *cursor->link;
+    if (cursor->next)
+        cursor->next->link = &cursor->next;
+    *cursor->link = cursor;
+    prefetching_cursors++;
+}
+
+// Moves the rest of the page to the prefetched rows. The cursor's position does not change.
+static void stop_prefetching(Cursor *cursor) {
+    for (StoredRow row; cursor->offset < cursor->page_bytes;) {
+        take_row(cursor, &row);
+        prefetched_retain(&row);
+    }
+    *cursor->link = cursor->next;
+    if (cursor->next)
+        cursor->next->link = cursor->link;
+    cursor->link = NULL;
+    prefetching_cursors--;
+}
+
+void cursor_prepare_write(Slice table, Slice key) {
+    Writes *writes = prefetching_cursors > 0 ? *find_writes(table) : NULL;
+    for (Cursor *cursor = writes ? writes->prefetching : NULL; cursor; cursor = cursor->next)
+        // The current row has been decoded. A write to any other row makes the page stale, so the rest is not needed.
+        if (!slices_equal(cursor->key, key))
+            stop_prefetching(cursor);
+}
+
+Cursor *cursor_open(Range range, const Schema *schema, bool can_write) {
     // Only the name of a virtual table starts with a slash.
     const uint8_t *slash = memchr(range.source.bytes, '/', range.source.length);
     bool is_index = slash && slash != range.source.bytes;
@@ -108,9 +164,11 @@ Cursor *cursor_open(Range range, bool can_write) {
     }
     Cursor *cursor = heap_allocate(sizeof(Cursor));
     *cursor = (Cursor){
+        .schema = schema,
         .has_end = range.end.length != ABSENT,
         .reverse = range.reverse,
         .is_index = is_index,
+        .can_write = can_write,
         .skips_rewritten = is_index && can_write,
         .rows_left = range.limit,
         .writes = *link,
@@ -125,6 +183,8 @@ Cursor *cursor_open(Range range, bool can_write) {
 }
 
 void cursor_close(Cursor *cursor) {
+    if (cursor->link)
+        stop_prefetching(cursor);
     Writes *writes = cursor->writes;
     if (cursor->skips_rewritten && --writes->index_cursors == 0)
         key_map_free(&writes->written);
@@ -172,6 +232,9 @@ static void narrow_range(Cursor *cursor) {
 // Replaces the page with up to `rows` rows after the current position. Returns false if there are none.
 static bool read_page(Cursor *cursor, uint32_t rows) {
     static uint8_t *scratch;
+    if (cursor->link)
+        stop_prefetching(cursor);
+    prefetched_limit_memory();
     if (cursor->page)
         narrow_range(cursor);
     int64_t length = -(int64_t)PAGE_BYTES;
@@ -184,21 +247,15 @@ static bool read_page(Cursor *cursor, uint32_t rows) {
     }
     if (length == 0)
         return false;
-    // The copy has the page's own size, so that thousands of cursors can be open at once.
-    heap_free(cursor->page);
+    // The copy is only as large as the cursor's largest page, so that thousands of cursors can be open at once.
     cursor->page_bytes = (size_t)length;
-    cursor->page = memcpy(heap_allocate(cursor->page_bytes), scratch, cursor->page_bytes);
+    cursor->page = memcpy(heap_resize(cursor->page, cursor->page_bytes), scratch, cursor->page_bytes);
     cursor->page_rows = rows;
+    cursor->page_read = ++last_read;
     cursor->offset = cursor->taken_rows = 0;
+    if (rows > 1 && cursor->can_write)
+        start_prefetching(cursor);
     return true;
-}
-
-// Takes a byte string that is preceded by its length from the page.
-static Slice take_slice(Cursor *cursor) {
-    Slice slice = {cursor->page + cursor->offset + 4, 0};
-    memcpy(&slice.length, cursor->page + cursor->offset, 4);
-    cursor->offset += 4 + slice.length;
-    return slice;
 }
 
 // Records that the current row is returned, unless it was returned before and has been written since.
@@ -221,18 +278,19 @@ static bool refresh_page(Cursor *cursor) {
 }
 
 bool cursor_advance(Cursor *cursor, StoredRow *row) {
-    do {
+    for (;;) {
         if (cursor->rows_left == 0 || !refresh_page(cursor)) {
             cursor->rows_left = 0;
             return false;
         }
         cursor->version = cursor->writes->version;
         cursor->taken_rows++;
-        Slice position = cursor->position = take_slice(cursor);
-        size_t skipped = cursor->is_index ? 2 + (size_t)(position.bytes[0] << 8 | position.bytes[1]) : 0;
-        cursor->key = (Slice){position.bytes + skipped, position.length - skipped};
-        *row = (StoredRow){slice_of(&cursor->writes->table), cursor->key, take_slice(cursor)};
-    } while (cursor->skips_rewritten && !mark_returned(cursor));
+        cursor->position = take_row(cursor, row);
+        cursor->key = row->key;
+        if (!cursor->skips_rewritten || mark_returned(cursor))
+            break;
+        prefetched_retain(row);
+    }
     cursor->rows_left--;
     return true;
 }

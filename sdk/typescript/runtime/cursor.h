@@ -2,7 +2,7 @@
 //
 // This is not part of the SDK's TypeScript, because the interpreter would double the fuel of a loop that writes.
 #pragma once
-#include "buffer.h"
+#include "unknown.h"
 
 typedef struct Cursor Cursor;
 
@@ -15,15 +15,13 @@ typedef struct {
     bool reverse;
 } Range;
 
-typedef struct {
-    Slice table, key, document;
-} StoredRow;
-
-// Copies the range. If the call cannot write, the cursor does not record the rows that it returns.
-Cursor *cursor_open(Range range, bool can_write);
+// Copies the range. If the call cannot write, the cursor neither records nor retains rows.
+Cursor *cursor_open(Range range, const Schema *schema, bool can_write);
 // Returns false at the end of the range. The row is valid until the cursor is advanced or closed.
 bool cursor_advance(Cursor *cursor, StoredRow *row);
 void cursor_close(Cursor *cursor);
 
+// Must be called before a row is written. If an open cursor has read the row but not returned it, prefetched.h gets it.
+void cursor_prepare_write(Slice table, Slice key);
 // Must be called for every write, so that the open cursors of the table see it.
 void cursor_record_write(Slice table, Slice key);

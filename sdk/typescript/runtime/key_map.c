@@ -14,7 +14,7 @@ typedef struct KeyMapEntry {
 } Entry;
 
 // Mixes four bytes at a time, because fuel is charged per instruction.
-static uint32_t hash_of(Slice key) {
+uint32_t key_hash(Slice key) {
     uint32_t hash = (uint32_t)key.length, word;
     size_t at = 0;
     for (; at + 4 <= key.length; at += 4) {
@@ -55,7 +55,7 @@ static void grow(KeyMap *map) {
 }
 
 uint32_t *key_map_insert(KeyMap *map, Slice key) {
-    uint32_t hash = hash_of(key);
+    uint32_t hash = key_hash(key);
     Entry *entry = find(map, key, hash);
     if (entry)
         return &entry->number;
@@ -69,7 +69,7 @@ uint32_t *key_map_insert(KeyMap *map, Slice key) {
 }
 
 uint32_t key_map_get(const KeyMap *map, Slice key) {
-    const Entry *entry = find(map, key, hash_of(key));
+    const Entry *entry = find(map, key, key_hash(key));
     return entry ? entry->number : 0;
 }
 

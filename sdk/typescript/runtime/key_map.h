@@ -9,6 +9,8 @@ typedef struct {
     size_t bucket_count, entry_count;
 } KeyMap;
 
+uint32_t key_hash(Slice key);
+
 // Returns the address of a key's number, which is 0 if the key is new. The address is valid until the map is freed.
 uint32_t *key_map_insert(KeyMap *map, Slice key);
 // Returns 0 if the key is absent.

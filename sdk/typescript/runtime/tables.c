@@ -4,6 +4,7 @@
 #include "cursor.h"
 #include "engine.h"
 #include "heap.h"
+#include "prefetched.h"
 #include "unknown.h"
 
 // The size of the buffer for one row. A larger row is read again, into a buffer of its own size.
@@ -29,14 +30,16 @@ static JSValue throw_row_mismatch(const char *what, Slice table, Slice key) {
     return throw_mismatch(what, slice_of(&name));
 }
 
-static JSValue decode_row(const Schema *schema, Slice table, Slice key, Slice document) {
-    UnknownFields unknown = {0};
-    JSValue value = decode(schema, document, call.can_write ? &unknown : NULL);
-    if (JS_IsException(value))
-        return throw_row_mismatch("the stored row \"", table, key);
-    if (unknown.text.length > 0 || unknown.document.length > 0)
-        unknown_remember(table, key, unknown);
-    return value;
+static JSValue decode_row(const StoredRow *row) {
+    prefetched_release(row);
+    JSValue value = call.can_write ? unknown_decode(row) : decode(row->schema, row->document, NULL);
+    return JS_IsException(value) ? throw_row_mismatch("the stored row \"", row->table, row->key) : value;
+}
+
+// Ensures that the undeclared fields of a row are remembered if a cursor has read the row, even without returning it.
+static void prepare_write(Slice table, Slice key) {
+    cursor_prepare_write(table, key);
+    prefetched_decode(table, key);
 }
 
 BINDING(get) {
@@ -51,7 +54,7 @@ BINDING(get) {
     }
     JSValue value = JS_UNDEFINED;
     if (length >= 0)
-        value = decode_row(schema_of(arguments[2]), table, key, (Slice){document, (size_t)length});
+        value = decode_row(&(StoredRow){table, key, {document, (size_t)length}, schema_of(arguments[2]), ++last_read});
     heap_free(document);
     release_row(arguments, table, key);
     return value;
@@ -71,10 +74,13 @@ BINDING(put) {
     Buffer document = {0};
     if (!borrow_row(arguments, &table, &key))
         return JS_EXCEPTION;
-    if (!encode(schema_of(arguments[2]), arguments[3], unknown_find(table, key), &document))
+    prepare_write(table, key);
+    bool is_valid = encode(schema_of(arguments[2]), arguments[3], unknown_find(table, key), &document);
+    // As in 0.4.0, a write that throws also counts. It determines the size of the next page, and so the prefetched rows.
+    cursor_record_write(table, key);
+    if (!is_valid)
         return throw_row_mismatch("the new row \"", table, key);
     host_put(table.bytes, table.length, key.bytes, key.length, document.bytes, document.length);
-    cursor_record_write(table, key);
     buffer_free(&document);
     release_row(arguments, table, key);
     return JS_UNDEFINED;
@@ -84,6 +90,7 @@ BINDING(delete_row) {
     Slice table, key;
     if (!borrow_row(arguments, &table, &key))
         return JS_EXCEPTION;
+    prepare_write(table, key);
     host_delete(table.bytes, table.length, key.bytes, key.length);
     cursor_record_write(table, key);
     unknown_forget(table, key);
@@ -123,7 +130,7 @@ BINDING(open_cursor) {
         return JS_EXCEPTION;
     range.limit = limit < UINT32_MAX ? (uint32_t)limit : UINT32_MAX;
     JSValue object = JS_NewObjectClass(js, cursor_class);
-    JS_SetOpaque(object, cursor_open(range, call.can_write));
+    JS_SetOpaque(object, cursor_open(range, schema_of(arguments[5]), call.can_write));
     release_bytes(arguments[2], range.end);
     release_row(arguments, range.source, range.start);
     return object;
@@ -145,7 +152,7 @@ BINDING(next_row) {
     StoredRow row;
     if (!cursor_advance(JS_GetOpaque(arguments[0], cursor_class), &row))
         return JS_UNDEFINED;
-    JSValue document = decode_row(schema_of(arguments[1]), row.table, row.key, row.document);
+    JSValue document = decode_row(&row);
     if (JS_IsException(document))
         return JS_EXCEPTION;
     JSValue values[] = {key_value(row.key), document};
@@ -164,6 +171,6 @@ void add_table_bindings(JSValueConst native) {
     bind(native, "put", put, 4);
     bind(native, "delete", delete_row, 2);
     bind(native, "emit", emit, 4);
-    bind(native, "openCursor", open_cursor, 5);
-    bind(native, "nextRow", next_row, 2);
+    bind(native, "openCursor", open_cursor, 6);
+    bind(native, "nextRow", next_row, 1);
 }

@@ -10,7 +10,10 @@ typedef struct Row {
     struct Row *next;
     Slice table, key;
     UnknownFields fields;
+    uint32_t read;
 } Row;
+
+uint32_t last_read;
 
 // A hash table, which is allocated when the first row is added.
 static Row **buckets;
@@ -30,17 +33,33 @@ static Slice copy(Slice bytes) {
     return (Slice){memcpy(heap_allocate(bytes.length), bytes.bytes, bytes.length), bytes.length};
 }
 
-void unknown_remember(Slice table, Slice key, UnknownFields fields) {
+// Takes ownership of the buffers in `fields`.
+static void remember(const StoredRow *stored, UnknownFields fields) {
     if (!buckets)
         buckets = calloc(BUCKETS, sizeof *buckets);
-    Row **link = find(table, key);
+    Row **link = find(stored->table, stored->key);
     if (!*link) {
         *link = heap_allocate(sizeof(Row));
-        **link = (Row){.table = copy(table), .key = copy(key)};
+        **link = (Row){.table = copy(stored->table), .key = copy(stored->key)};
     }
-    buffer_free(&(*link)->fields.text);
-    buffer_free(&(*link)->fields.document);
-    (*link)->fields = fields;
+    Row *row = *link;
+    UnknownFields outdated = fields;
+    // A page of an index can contain a row twice. The second entry must not restore fields that have been forgotten.
+    if (stored->read > row->read) {
+        outdated = row->fields;
+        row->fields = fields;
+        row->read = stored->read;
+    }
+    buffer_free(&outdated.text);
+    buffer_free(&outdated.document);
+}
+
+JSValue unknown_decode(const StoredRow *row) {
+    UnknownFields fields = {0};
+    JSValue value = decode(row->schema, row->document, &fields);
+    if (!JS_IsException(value) && (fields.text.length > 0 || fields.document.length > 0))
+        remember(row, fields);
+    return value;
 }
 
 const UnknownFields *unknown_find(Slice table, Slice key) {

@@ -52,9 +52,16 @@ interface Native {
   delete: (table: string, key: Key) => void;
   emit: (stream: string, key: Key | null, schema: Handle, event: unknown) => void;
   /** `limit` must be at least 1. */
-  openCursor: (source: string, start: Key, end: Key | undefined, limit: number, reverse: boolean) => Cursor;
+  openCursor: (
+    source: string,
+    start: Key,
+    end: Key | undefined,
+    limit: number,
+    reverse: boolean,
+    schema: Handle,
+  ) => Cursor;
   /** Returns a `Row`, or `undefined` at the end of the range. */
-  nextRow: (cursor: Cursor, schema: Handle) => object | undefined;
+  nextRow: (cursor: Cursor) => object | undefined;
 }
 
 /** In Node.js, a test can import an application's declarations, but only a `MemoryHost` can run its handlers. */

@@ -68,9 +68,9 @@ function* readRows<T>(
 ): Generator<Row<T>, void> {
   if (!(limit >= 1)) return;
   const { nextRow } = native;
-  const cursor = native.openCursor(source, start, end, limit, reverse);
+  const cursor = native.openCursor(source, start, end, limit, reverse, handle);
   let row;
-  while ((row = nextRow(cursor, handle))) yield row as Row<T>;
+  while ((row = nextRow(cursor))) yield row as Row<T>;
 }
 
 /** Returns the smallest key that is greater than all keys with the prefix, if there is one. */
