@@ -83,7 +83,7 @@ pub fn build(root: &Path, filters: &[&str]) -> anyhow::Result<Vec<Test>> {
                 ensure!(
                     names.may_match(&test.id()),
                     "a filter would miss the test `{}`, because its name was not found in its source file. Declare it \
-                     with `#[test]` on a line of its own, or extend xtask/src/test_runner/names.rs.",
+                     with `#[test]` on a separate line, or extend xtask/src/test_runner/names.rs.",
                     test.id()
                 );
                 tests.push(test);

@@ -23,7 +23,7 @@ enum Cause {
 }
 
 impl Stuck {
-    /// Returns `None` if the change can still switch by itself, or no longer waits for its switch.
+    /// Returns `None` if the change can still switch automatically, or no longer waits for its switch.
     pub fn of(record: &ChangeRecord) -> Option<Stuck> {
         if !matches!(record.stage, Stage::Preparing | Stage::Ready) {
             return None;
