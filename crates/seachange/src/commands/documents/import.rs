@@ -100,8 +100,8 @@ impl Arguments {
                 display_name(&self.file),
                 reading.description
             ));
-            reading.survey.print();
         }
+        reading.survey.print(self.cluster.json);
         let mut ids = RepeatedIds::default();
         if self.dry_run {
             let mut found = DryRun::of(&mut reading, |position, row| {

@@ -85,7 +85,10 @@ async fn leading_zero_is_reported_before_sending() {
     // The column types are printed before the first row is sent.
     let printed = line.run(&send).err;
     assert_mentions(printed.split_once("column types").unwrap().0, &[remedy]);
-    let summary = line.run_json(&send).json();
+    let sent = line.run_json(&send);
+    let first: serde_json::Value = serde_json::from_str(sent.err.lines().next().unwrap()).unwrap();
+    assert_mentions(first["warning"].as_str().unwrap(), &[remedy]);
+    let summary = sent.json();
     assert_mentions(summary["warnings"][0].as_str().unwrap(), &[remedy]);
     assert_mentions(&line.run(&["collection", "import", "rows", path]).err, &[remedy]);
     line.ok(&[&send[..], &["--dry-run"]].concat());

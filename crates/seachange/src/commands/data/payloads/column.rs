@@ -37,8 +37,15 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Prints the warnings and the types, so that the user sees them before the first row is written.
-    pub fn print(&self) {
+    /// Prints the warnings and the types, so that the user sees them before the first row is written. For `--json`,
+    /// prints only the warnings, as one object per line.
+    pub fn print(&self, is_json: bool) {
+        if is_json {
+            for warning in &self.warnings {
+                output::progress(serde_json::json!({ "warning": warning }).to_string());
+            }
+            return;
+        }
         for warning in &self.warnings {
             output::progress(format!("warning: {}", output::one_line(warning)));
         }

@@ -78,8 +78,8 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     };
     if !arguments.cluster.json && reading.description != Description::plain(Format::Ndjson) {
         output::progress(format!("reading {} as {}", display_name(path), reading.description));
-        reading.survey.print();
     }
+    reading.survey.print(arguments.cluster.json);
     if arguments.dry_run {
         let is_json = reading.description.format == Format::Ndjson;
         let check = |_, row: &[u8]| match serde_json::from_slice::<serde::de::IgnoredAny>(row) {

@@ -98,9 +98,7 @@ async fn import_file(
 
     let mut found = DryRun::new(&survey);
     let selection = Selection::of(&file, arguments, &mut found)?;
-    if !arguments.cluster.json {
-        survey.print();
-    }
+    survey.print(arguments.cluster.json);
     if arguments.kafka.dry_run {
         if !target::has_collections(arguments) {
             Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
