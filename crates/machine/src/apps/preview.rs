@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands, tables_dropped};
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
-use crate::tables::model::schema::declares_more;
 use crate::tables::moves;
 use crate::tables::remainders::Purpose;
 use crate::tables::steps;
@@ -234,7 +233,7 @@ fn describe_finalization(
     let mut tables = converted_tables(before, &plan.manifest, &moves::performed(catalog, plan, safeguards));
     for (table, new) in safeguards.contract.iter().flat_map(|contract| &contract.row_schemas) {
         let old = catalog.row_schema(&before.application, before.version, table);
-        if old.is_some_and(|old| declares_more(old.parsed(), new.parsed())) {
+        if old.is_some_and(|old| !catalog.variants().covers(new, old)) {
             tables.insert(table);
         }
     }

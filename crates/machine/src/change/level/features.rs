@@ -188,6 +188,8 @@ features! {
     KeyedRandom 4 "a client that receives one random value of a command can predict the others";
     /// A scan merges only those of its command's writes that can be in its page.
     BoundedScans 4 "a command that alternates scans and writes can take quadratic time";
+    /// Writes also preserve a field that the writer declares only for other variants of a tagged union.
+    VariantFields 5 "a write can lose a field that its version declares only for another variant of a tagged union";
 }
 
 #[cfg(test)]

@@ -112,6 +112,9 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
             crate::tables::checks::begin_missing(catalog, &name);
         }
     }
+    if level == Feature::VariantFields.level() {
+        crate::tables::remainders::fields::mark_variant_fields(catalog);
+    }
     let what = ChangeEventKind::LevelRaised {
         level,
         from_index: index.next(),

@@ -6,15 +6,18 @@
 use super::{Contents, Store, stores};
 use crate::manifest::TableSpec;
 use crate::tables::model::moves::Side;
-use crate::tables::model::schema::declares_more;
+use crate::tables::model::schema::{Variants, declares_more};
 use crate::{Catalog, Feature, RowSchema, TableId, Upgrade, Version};
 
 /// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
 /// drop stay in their rows. Changing this requires a new level.
 const SUPERSEDED_MAX: usize = 4;
 
-fn covers(schema: &RowSchema, other: &RowSchema) -> bool {
-    !declares_more(other.parsed(), schema.parsed())
+impl Variants {
+    /// Returns whether `schema` declares every field of `other`.
+    pub(crate) fn covers(self, schema: &RowSchema, other: &RowSchema) -> bool {
+        !declares_more(other.parsed(), schema.parsed(), self)
+    }
 }
 
 /// Returns a version's schema for the table, if the version uses the same shape.
@@ -78,13 +81,14 @@ fn tables(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Table> {
 
 /// Protects the fields of `declared`, unless `other` declares all of them.
 fn mark(catalog: &mut Catalog, name: &str, table: Side<'_>, version: Version, declared: &RowSchema, other: &RowSchema) {
-    if covers(other, declared) {
+    let variants = catalog.variants();
+    if variants.covers(other, declared) {
         return;
     }
     stores::remove(catalog, name, &|store| match &store.contents {
         Contents::Fields {
             rows_of, shape, schema, ..
-        } => (*rows_of, *shape) == (table.id, table.shape) && covers(declared, schema) && !store.is_foreign,
+        } => (*rows_of, *shape) == (table.id, table.shape) && variants.covers(declared, schema) && !store.is_foreign,
         Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Step { .. } => false,
     });
     let contents = Contents::Fields {
@@ -119,19 +123,51 @@ pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
             mark(catalog, name, table.side(), upgrade.to, new, old);
         }
     }
+    for_each_moved(catalog, name, &|catalog, sides| mark_moved(catalog, upgrade, sides));
+}
+
+/// A source table and the table that receives its rows.
+type Sides<'a> = (Side<'a>, Side<'a>);
+
+/// Visits the tables between which the application's moves and steps copy undeclared fields.
+fn for_each_moved(catalog: &mut Catalog, name: &str, visit: &dyn Fn(&mut Catalog, Sides<'_>)) {
     let moves = catalog.moving(name).map(|it| it.moves.clone()).unwrap_or_default();
     for one in moves.iter().filter(|one| one.copies_unlisted_fields()) {
-        mark_moved(catalog, upgrade, one.sides(false));
+        visit(catalog, one.sides(false));
     }
     for step in catalog.stepping(name).map(|it| it.steps.clone()).unwrap_or_default() {
         for sides in step.bound.counterparts() {
-            mark_moved(catalog, upgrade, sides);
+            visit(catalog, sides);
         }
     }
 }
 
+/// Adds the markers that the revertible upgrades lack because they switched without [`Feature::VariantFields`].
+pub(crate) fn mark_variant_fields(catalog: &mut Catalog) {
+    let changes = catalog.applications.values().filter_map(|it| it.reversible);
+    let upgrades: Vec<Upgrade> = changes.filter_map(|it| catalog.upgrade(it).cloned()).collect();
+    for upgrade in upgrades {
+        let (name, from, to) = (&upgrade.application, upgrade.from.unwrap_or_default(), upgrade.to);
+        let mark_both = |catalog: &mut Catalog, (source, target): Sides<'_>| {
+            let old = catalog.row_schema(name, from, source.name).cloned();
+            let Some((old, new)) = old.zip(catalog.row_schema(name, to, target.name).cloned()) else {
+                return;
+            };
+            for (table, version, declared, other) in [(target, from, &old, &new), (source, to, &new, &old)] {
+                if Variants::Merged.covers(other, declared) {
+                    mark(catalog, name, table, version, declared, other);
+                }
+            }
+        };
+        for table in tables(catalog, &upgrade).iter().filter(|it| it.old.is_some()) {
+            mark_both(catalog, (table.side(), table.side()));
+        }
+        for_each_moved(catalog, name, &mark_both);
+    }
+}
+
 /// Protects each version's fields in the table that the other version writes.
-fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, (source, target): (Side<'_>, Side<'_>)) {
+fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, (source, target): Sides<'_>) {
     let (name, from) = (&upgrade.application, upgrade.from.unwrap_or_default());
     let old = catalog.row_schema(name, from, source.name).cloned();
     let Some((old, new)) = old.zip(catalog.row_schema(name, upgrade.to, target.name).cloned()) else {
@@ -201,17 +237,29 @@ fn close_replaced(catalog: &mut Catalog, upgrade: &Upgrade, table: &Table) {
 }
 
 impl Catalog {
+    /// Returns how this level compares the fields of two schemas.
+    pub(crate) fn variants(&self) -> Variants {
+        if self.has(Feature::VariantFields) {
+            Variants::Separate
+        } else {
+            Variants::Merged
+        }
+    }
+
     /// Returns a table's old and new schema, if a switched upgrade drops fields without a new shape or a move.
     #[must_use]
     pub fn narrowed_schemas(&self, upgrade: &Upgrade, table: &str) -> Option<(RowSchema, RowSchema)> {
         let table = tables(self, upgrade).into_iter().find(|it| it.spec.name == table)?;
-        table.old.zip(table.new).filter(|(old, new)| !covers(new, old))
+        table
+            .old
+            .zip(table.new)
+            .filter(|(old, new)| !self.variants().covers(new, old))
     }
 }
 
 /// Ends the protection of the fields that a finalized version has adopted or dropped.
 pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
-    let name = &upgrade.application;
+    let (name, variants) = (&upgrade.application, catalog.variants());
     for mut table in tables(catalog, upgrade) {
         mark_adopted(catalog, name, &table);
         close_replaced(catalog, upgrade, &table);
@@ -220,7 +268,7 @@ pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
         }
         let is_of_table =
             |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker() && !store.is_foreign;
-        let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| covers(it, schema));
+        let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| variants.covers(it, schema));
         stores::remove(catalog, name, &|store| match &store.contents {
             Contents::Fields { shape, schema, .. } => {
                 is_of_table(store) && (*shape != table.spec.shape || is_covered(schema))
@@ -233,7 +281,7 @@ pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
             if let Contents::Fields { superseded, .. } = &mut store.contents
                 && let (Some(old), Some(new)) = (&table.old, &table.new)
                 && superseded.len() < SUPERSEDED_MAX
-                && !covers(new, old)
+                && !variants.covers(new, old)
             {
                 superseded.push(old.clone());
             }

@@ -6,7 +6,6 @@ use super::transfer::active_table;
 use super::{Contents, Purpose, Store, stores};
 use crate::migration::model::mapping::Mapping;
 use crate::state::machine::Machine;
-use crate::tables::model::schema::declares_more;
 use crate::{Catalog, ClusterId, MoveProgram, RowSchema, Shape, StateError, StateRead, Version, record};
 
 impl Catalog {
@@ -79,7 +78,7 @@ impl Machine {
             let Some(((rows_of, shape), schema)) = declared else {
                 continue;
             };
-            if shape != theirs.shape || !declares_more(theirs.schema.parsed(), schema.parsed()) {
+            if shape != theirs.shape || catalog.variants().covers(schema, &theirs.schema) {
                 continue;
             }
             let marker = Contents::Fields {

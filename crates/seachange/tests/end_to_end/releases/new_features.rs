@@ -149,7 +149,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "schemas",
-        features: &[Feature::RowSchemas, Feature::RowChecks],
+        features: &[Feature::RowSchemas, Feature::RowChecks, Feature::VariantFields],
         run: |cluster| Box::pin(compare_schemas(cluster)),
     },
     Step {
@@ -376,12 +376,16 @@ async fn replace_version(cluster: &mut LocalCluster) {
 /// Gives the second ledger row schemas, and leaves the marker of a reverted version's field.
 async fn compare_schemas(cluster: &mut LocalCluster) {
     let line = CommandLine::of(cluster);
+    let union = r#"{"oneOf":[
+        {"type":"object","required":["tag"],"properties":{"tag":{"const":1},"limit":{}}},
+        {"type":"object","required":["tag"],"properties":{"tag":{"const":2}}}]}"#;
+    let flat = r#"{"type":"object","required":["tag"],"properties":{"tag":{"enum":[1,2]},"limit":{}}}"#;
     let fields = [
-        (6, r#""balance":{"type":"integer"}"#),
-        (7, r#""balance":{"type":"number"}"#),
-        (8, r#""balance":{"type":"integer"},"note":{}"#),
+        (6, r#""balance":{"type":"integer"}"#, union),
+        (7, r#""balance":{"type":"number"}"#, union),
+        (8, r#""balance":{"type":"integer"},"note":{}"#, flat),
     ];
-    let packages = fields.map(|(version, fields)| {
+    let packages = fields.map(|(version, fields, card)| {
         let package = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
             manifest
                 .replace("\"ledger\"", "\"savings\"")
@@ -389,7 +393,7 @@ async fn compare_schemas(cluster: &mut LocalCluster) {
                 .replace("version = 1", &format!("version = {version}"))
                 .replace("name = \"accounts\"", "name = \"accounts\"\nschema = \"row.json\"")
         });
-        let schema = format!(r#"{{"type":"object","properties":{{"owner":{{}},{fields}}}}}"#);
+        let schema = format!(r#"{{"type":"object","properties":{{"owner":{{}},"card":{card},{fields}}}}}"#);
         std::fs::write(package.path().join("row.json"), schema).unwrap();
         package
     });

@@ -10,6 +10,7 @@ mod hotfix;
 pub(super) mod steps;
 mod unchecked;
 mod unconverted;
+mod variants;
 
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, Code, CommandOutcome, Stage};
@@ -33,6 +34,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     unconverted::run(context, &client).await?;
     loop {
         checks::run(context, &client).await?;
+        variants::run(context, &client).await?;
         fields::run(context, &client).await?;
         hotfix::run(context, &client).await?;
         if context.should_stop() {
@@ -49,6 +51,7 @@ pub(super) fn versions() -> Vec<NativeApplication> {
     all.extend(held::versions());
     all.extend(unchecked::versions());
     all.extend(unconverted::versions());
+    all.extend(variants::versions());
     all
 }
 

@@ -76,6 +76,45 @@ fn later_raise_keeps_the_open_stores() {
     assert_eq!(shop.catalog().table_next, before.table_next);
 }
 
+/// Returns a layout whose rows have a tag. A union has the field `note` only for the tag 1.
+fn tagged(table_name: &str, is_union: bool) -> Layout {
+    let variant = |properties| json!({"type": "object", "required": ["tag"], "properties": properties});
+    let schema = if is_union {
+        json!({"oneOf": [variant(json!({"tag": {"const": 1}, "note": {}})), variant(json!({"tag": {"const": 2}}))]})
+    } else {
+        variant(json!({"tag": {"enum": [1, 2]}, "note": {}}))
+    };
+    let mut layout = Layout::new(&[table(table_name, 1, &[])], &[]);
+    layout.contract.row_schemas = [(table_name.into(), RowSchema::new(schema.to_string()))].into();
+    layout
+}
+
+#[test]
+fn level_5_preserves_fields_of_other_variants() {
+    for name in ["t", "renamed"] {
+        // The level rises before the upgrade, while it is open, or never.
+        for raised_at in [Some(0), Some(1), None] {
+            let mut shop = deployed(&tagged("t", true));
+            let mut flat = tagged(name, false);
+            if name != "t" {
+                flat.contract.moves = vec![table_move("t", name, programs("", ""), programs("", ""))];
+            }
+            if raised_at == Some(0) {
+                super::layouts::raise(&mut shop);
+            }
+            shop.upgrade(&flat);
+            shop.put(name, "k", json!({"tag": 2, "note": "x"}));
+            if raised_at == Some(1) {
+                super::layouts::raise(&mut shop);
+            }
+            shop.revert();
+            shop.settle();
+            let row = rewrite(&mut shop, json!({"tag": 2}));
+            assert_eq!(row["note"] == "x", raised_at.is_some(), "{name}, {raised_at:?}: {row}");
+        }
+    }
+}
+
 #[test]
 fn new_enum_value_requires_finalize() {
     let mut shop = deployed(&statuses(1, &[1]));

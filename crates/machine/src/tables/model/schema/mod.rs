@@ -20,7 +20,7 @@ use bytes::Bytes;
 pub(crate) use self::comparison::{Compatibility, compare, compare_payloads};
 use self::numbers::Range;
 pub(crate) use self::renames::find_rename;
-pub(crate) use self::undeclared::{declares_more, preserve, undeclared_fields};
+pub(crate) use self::undeclared::{Variants, declares_more, preserve, undeclared_fields};
 
 /// The steps that one operation on a document may use.
 const DOCUMENT_STEPS_MAX: usize = 1 << 22;

@@ -3,6 +3,10 @@ use serde_json::{Value, json};
 
 use super::*;
 
+fn declares_more(one: &Schema, other: &Schema) -> bool {
+    undeclared::declares_more(one, other, Variants::Separate)
+}
+
 fn parse(schema: &Value) -> Schema {
     Schema::parse(schema.to_string().as_bytes())
 }
@@ -375,21 +379,25 @@ fn model() -> impl Strategy<Value = (Value, Vec<Value>)> {
     })
 }
 
-/// Returns whether a schema from [`model`] has both a union and a constant, which can be the tag of an alternative.
-fn may_have_tags(schema: &Value) -> bool {
-    let text = schema.to_string();
-    text.contains("anyOf") && text.contains(r#""enum":[1]"#)
+#[test]
+fn field_of_one_variant_is_undeclared_in_others() {
+    let union = |bank| parse(&json!({"oneOf": [tagged("card", json!({"note?": {}})), tagged("bank", bank)]}));
+    let flat = |tags: &[&str]| parse(&object(json!({"t": {"enum": tags}, "note?": {}})));
+    assert!(declares_more(&flat(&["card", "bank"]), &union(json!({}))));
+    assert!(!declares_more(&flat(&["card", "bank"]), &union(json!({"note?": {}}))));
+    assert!(!declares_more(&flat(&["card", "cash"]), &union(json!({}))));
+    let (flat, union) = (flat(&["card", "bank"]), union(json!({})));
+    assert!(!undeclared::declares_more(&flat, &union, Variants::Merged));
 }
 
-/// The comparison of schemas is part of level 4, so correcting this requires a later level.
 #[test]
-fn field_of_one_variant_counts_as_declared() {
+fn field_of_a_narrower_variant_is_undeclared() {
     let untagged = object(json!({"a": {"enum": [1, 2]}}));
     let old = json!({"anyOf": [untagged, object(json!({"a": {"enum": [1]}, "b": of("null")}))]});
     let new = object(json!({"a": {"enum": [1, 2]}, "b": of("integer")}));
     let stored = json!({"a": 2, "b": 1});
     assert_eq!(write(&old, &stored, &json!({"a": 2})), Some((stored, vec![])));
-    assert!(!declares_more(&parse(&new), &parse(&old)));
+    assert!(declares_more(&parse(&new), &parse(&old)));
 }
 
 proptest! {
@@ -410,8 +418,7 @@ proptest! {
     fn preserved_documents_stay_readable((old, written) in model(), (new, stored) in model()) {
         for (stored, written) in stored.iter().rev().zip(&written) {
             if let Some((merged, _)) = write(&old, stored, written) {
-                // See `field_of_one_variant_counts_as_declared`.
-                prop_assert!(declares_more(&parse(&new), &parse(&old)) || may_have_tags(&old));
+                prop_assert!(declares_more(&parse(&new), &parse(&old)));
                 prop_assert_eq!(parse(&old).violation(merged.to_string().as_bytes()), None);
                 prop_assert!(write(&old, stored, &merged).is_none_or(|(again, _)| again == merged));
             }

@@ -21,12 +21,21 @@ const POINTER_BYTES_MAX: usize = 1024;
 /// The nodes that can describe one place in a document. Empty for an undeclared field.
 type Nodes = BTreeSet<NodeId>;
 
-/// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
-pub(crate) fn declares_more(one: &Schema, other: &Schema) -> bool {
-    one.digest != other.digest && find_undeclared(one, other).unwrap_or(true)
+/// How [`declares_more`] compares an object with the variants of a tagged union that its own tags do not exclude.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Variants {
+    /// A field is declared if any of them declares it. Levels before 5 use this, although a write sees only one variant.
+    Merged,
+    /// A field is declared if each of them declares it.
+    Separate,
 }
 
-fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
+/// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
+pub(crate) fn declares_more(one: &Schema, other: &Schema, variants: Variants) -> bool {
+    one.digest != other.digest && find_undeclared(one, other, variants).unwrap_or(true)
+}
+
+fn find_undeclared(one: &Schema, other: &Schema, variants: Variants) -> Option<bool> {
     let mut walk = Walk::new(other, SCHEMA_STEPS_MAX);
     let mut pending = vec![(one.root?, Nodes::from([other.root?]))];
     let mut visited = BTreeSet::new();
@@ -41,28 +50,17 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
         );
         for object in one.nodes[id].of_kind(Kind::Object) {
             let mut tags = Members::new();
-            for name in object.required.iter().filter(|_| objects.len() > 1) {
-                walk.budget.scan(name)?;
-                let tag = one.nodes[object.member(name)].constant();
-                tags.extend(tag.map(|tag| (name.into(), tag.as_bytes())));
+            if objects.len() > 1 {
+                tags = tags_of(one, object, &mut walk.budget)?;
             }
             let objects = walk.variants(&objects, &[&tags])?;
-            for (name, field) in &object.fields {
-                let declared = walk.member(&objects, name)?;
-                if declared.is_empty() {
+            let selections = match variants {
+                Variants::Merged => vec![objects],
+                Variants::Separate => walk.selections(objects, (one, object), &tags)?,
+            };
+            for objects in selections {
+                if walk.lacks_member(&objects, object, &mut pending)? {
                     return Some(true);
-                }
-                pending.push((*field, declared));
-            }
-            if object.is_map {
-                walk.budget.spend(objects.len())?;
-                let entries: Nodes = objects.iter().filter(|it| it.is_map).map(|it| it.rest).collect();
-                if entries.is_empty() && !objects.is_empty() {
-                    return Some(true);
-                }
-                pending.push((object.rest, entries));
-                for name in objects.iter().flat_map(|it| it.fields.keys()) {
-                    pending.push((object.member(name), walk.member(&objects, name)?));
                 }
             }
         }
@@ -77,6 +75,17 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
         }
     }
     Some(false)
+}
+
+/// Returns the required fields of `object` that have only one value.
+fn tags_of<'s>(schema: &'s Schema, object: &'s Alternative, budget: &mut Budget) -> Option<Members<'s>> {
+    let mut tags = Members::new();
+    for name in &object.required {
+        budget.scan(name)?;
+        let tag = schema.nodes[object.member(name)].constant();
+        tags.extend(tag.map(|tag| (name.into(), tag.as_bytes())));
+    }
+    Some(tags)
 }
 
 /// Returns `written` with the fields of `stored` that `writer` does not declare, and the displaced values. Returns
@@ -199,6 +208,73 @@ impl<'s> Walk<'s> {
         } else {
             selected.into_iter().map(|at| objects[at]).collect()
         })
+    }
+
+    /// Returns the smallest sets of `candidates` that a document of `object`, which has `tags`, can select. Any document
+    /// selects a union of these sets.
+    fn selections(
+        &mut self,
+        candidates: Vec<&'s Alternative>,
+        (schema, object): (&Schema, &Alternative),
+        tags: &Members<'_>,
+    ) -> Option<Vec<Vec<&'s Alternative>>> {
+        if candidates.len() < 2 {
+            return Some(vec![candidates]);
+        }
+        let required = candidates.iter().map(|it| tags_of(self.schema, it, &mut self.budget));
+        let required: Vec<_> = required.collect::<Option<_>>()?;
+        let mut selections = BTreeSet::new();
+        for own in &required {
+            let is_excluded = own.iter().any(|(name, value)| {
+                object.required.contains(&**name)
+                    && schema.check(object.member(name), value, 0, &mut self.budget).is_some()
+            });
+            self.budget.spend(required.len())?;
+            for (name, value) in required.iter().flatten() {
+                self.budget.scan(name.as_bytes()).and(self.budget.scan(value))?;
+            }
+            let is_known = |(name, value): (&Cow<'_, str>, &&[u8])| {
+                is_equal(own.get(name).or(tags.get(name)).copied(), Some(value))
+            };
+            if !is_excluded {
+                let selected = (0..candidates.len()).filter(|at| required[*at].iter().all(is_known));
+                selections.insert(selected.collect::<Vec<_>>());
+            }
+        }
+        if selections.is_empty() {
+            return Some(vec![candidates]);
+        }
+        let resolve = |selected: Vec<usize>| selected.into_iter().map(|at| candidates[at]).collect();
+        Some(selections.into_iter().map(resolve).collect())
+    }
+
+    /// Returns whether `object`, which is from another schema, has a member that none of `objects` declares. Adds the
+    /// members that both sides declare to `pending`.
+    fn lacks_member(
+        &mut self,
+        objects: &[&Alternative],
+        object: &Alternative,
+        pending: &mut Vec<(NodeId, Nodes)>,
+    ) -> Option<bool> {
+        for (name, field) in &object.fields {
+            let declared = self.member(objects, name)?;
+            if declared.is_empty() {
+                return Some(true);
+            }
+            pending.push((*field, declared));
+        }
+        if object.is_map {
+            self.budget.spend(objects.len())?;
+            let entries: Nodes = objects.iter().filter(|it| it.is_map).map(|it| it.rest).collect();
+            if entries.is_empty() && !objects.is_empty() {
+                return Some(true);
+            }
+            pending.push((object.rest, entries));
+            for name in objects.iter().flat_map(|it| it.fields.keys()) {
+                pending.push((object.member(name), self.member(objects, name)?));
+            }
+        }
+        Some(false)
     }
 
     fn member(&mut self, objects: &[&Alternative], name: &str) -> Option<Nodes> {
