@@ -2,6 +2,7 @@
 
 #include "abi.h"
 #include "collation.h"
+#include "engine.h"
 #include "heap.h"
 
 struct Call call;
@@ -20,6 +21,8 @@ void require_call(const char *what) {
 }
 
 bool borrow_bytes(JSValueConst value, Slice *bytes) {
+    if (engine_borrow_latin1(js, value, bytes))
+        return true;
     if (JS_IsString(value)) {
         bytes->bytes = (const uint8_t *)JS_ToCStringLen(js, &bytes->length, value);
         if (!bytes->bytes || is_utf8(*bytes))
@@ -46,6 +49,8 @@ void release_bytes(JSValueConst value, Slice bytes) {
 }
 
 JSValue key_value(Slice key) {
+    if (is_ascii(key))
+        return engine_new_ascii(js, key);
     return is_utf8(key) ? JS_NewStringLen(js, (const char *)key.bytes, key.length)
                         : JS_NewUint8ArrayCopy(js, key.bytes, key.length);
 }

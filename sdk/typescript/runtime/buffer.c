@@ -10,13 +10,20 @@ void buffer_grow(Buffer *buffer, size_t additional) {
 void buffer_append(Buffer *buffer, Slice bytes) {
     uint8_t *end = buffer_reserve(buffer, bytes.length);
     buffer->length += bytes.length;
-    // memory.copy calls into the engine, which takes longer than this loop for a few bytes.
+    // memory.copy calls into the engine, which takes longer than overlapping copies of a constant size.
     if (bytes.length > 16) {
         memcpy(end, bytes.bytes, bytes.length);
-        return;
+    } else if (bytes.length >= 8) {
+        memcpy(end, bytes.bytes, 8);
+        memcpy(end + bytes.length - 8, bytes.bytes + bytes.length - 8, 8);
+    } else if (bytes.length >= 4) {
+        memcpy(end, bytes.bytes, 4);
+        memcpy(end + bytes.length - 4, bytes.bytes + bytes.length - 4, 4);
+    } else if (bytes.length > 0) {
+        end[0] = bytes.bytes[0];
+        end[bytes.length / 2] = bytes.bytes[bytes.length / 2];
+        end[bytes.length - 1] = bytes.bytes[bytes.length - 1];
     }
-    for (size_t i = 0; i < bytes.length; i++)
-        ((volatile uint8_t *)end)[i] = bytes.bytes[i];
 }
 
 void buffer_append_text(Buffer *buffer, const char *text) {
@@ -49,11 +56,8 @@ static bool skip_character(const uint8_t **at, const uint8_t *end) {
 bool is_utf8(Slice text) {
     const uint8_t *at = text.bytes, *end = at + text.length;
     // Most keys and names are ASCII.
-    for (uint32_t word; end - at >= 4; at += 4) {
-        memcpy(&word, at, 4);
-        if (word & 0x80808080)
-            break;
-    }
+    while (end - at >= 4 && !(word_at(at) & 0x80808080))
+        at += 4;
     while (at < end) {
         if (*at < 0x80)
             at++;

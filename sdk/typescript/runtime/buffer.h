@@ -34,18 +34,40 @@ static inline Slice slice_of_text(const char *text) {
     return (Slice){(const uint8_t *)text, strlen(text)};
 }
 
+// Fuel is charged per instruction, so loops read four bytes at a time. Their last word overlaps the preceding one.
+static inline uint32_t word_at(const uint8_t *bytes) {
+    uint32_t word;
+    memcpy(&word, bytes, sizeof word);
+    return word;
+}
+
+// Returns a word that contains each of at most three bytes.
+static inline uint32_t short_word(Slice text) {
+    if (text.length == 0)
+        return 0;
+    return (uint32_t)(text.bytes[0] << 16 | text.bytes[text.length / 2] << 8 | text.bytes[text.length - 1]);
+}
+
 static inline bool slices_equal(Slice one, Slice other) {
     if (one.length != other.length)
         return false;
-    // The library's memcmp compares single bytes. With a constant size, the compiler replaces it with one comparison.
-    size_t at = 0;
-    for (; at + 4 <= one.length; at += 4)
-        if (memcmp(one.bytes + at, other.bytes + at, 4) != 0)
+    if (one.length < 4)
+        return short_word(one) == short_word(other);
+    size_t last = one.length - 4;
+    for (size_t at = 0; at < last; at += 4)
+        if (word_at(one.bytes + at) != word_at(other.bytes + at))
             return false;
-    for (; at < one.length; at++)
-        if (one.bytes[at] != other.bytes[at])
+    return word_at(one.bytes + last) == word_at(other.bytes + last);
+}
+
+static inline bool is_ascii(Slice text) {
+    if (text.length < 4)
+        return !(short_word(text) & 0x808080);
+    const uint8_t *last = text.bytes + text.length - 4;
+    for (const uint8_t *at = text.bytes; at < last; at += 4)
+        if (word_at(at) & 0x80808080)
             return false;
-    return true;
+    return !(word_at(last) & 0x80808080);
 }
 
 // Returns the end of the buffer, at which `additional` bytes can be written.

@@ -16,13 +16,6 @@ static bool is_letter(uint8_t byte) {
     return (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
 }
 
-static bool is_ascii(Slice text) {
-    for (size_t i = 0; i < text.length; i++)
-        if (text.bytes[i] >= 0x80)
-            return false;
-    return true;
-}
-
 // Returns the weight of the first character, regardless of its case.
 static int weight_of(Slice text, unsigned flags) {
     if (text.length == 0)

@@ -240,7 +240,8 @@ static bool read_page(Cursor *cursor, uint32_t rows) {
     int64_t length = -(int64_t)PAGE_BYTES;
     while (length < 0) {
         size_t capacity = (size_t)-length;
-        scratch = heap_resize(scratch, capacity);
+        if (!scratch || capacity > PAGE_BYTES)
+            scratch = heap_resize(scratch, capacity);
         length = host_scan(cursor->source.bytes, cursor->source.length, cursor->start.bytes, cursor->start.length,
                            cursor->end.bytes, cursor->has_end ? cursor->end.length : ABSENT,
                            rows < cursor->rows_left ? rows : cursor->rows_left, cursor->reverse, scratch, capacity);

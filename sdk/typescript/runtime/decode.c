@@ -3,6 +3,7 @@
 #include "reader.h"
 
 #define INVALID "the JSON is invalid"
+#define RECENT_SHAPE_BITS 5
 
 static JSValue read_value(Reader *reader, const Schema *schema);
 
@@ -132,6 +133,36 @@ static JSValue read_fields(Reader *reader, const Schema *object, JSValue *values
     return consume(reader, '}') ? JS_UNDEFINED : mismatch(INVALID);
 }
 
+// Returns an object with the fields whose values are initialized. Takes ownership of the values, and reorders them.
+// `absent` has a bit for each other field, so it identifies them only if the schema has at most 64.
+static JSValue partial_object(const Schema *object, JSValue *values, uint64_t absent) {
+    // The rows of a table usually lack the same optional fields, and a shape costs more fuel than the object itself.
+    static struct RecentShape {
+        const Schema *object;
+        uint64_t absent;
+        JSShape *shape;
+    } recent_shapes[1 << RECENT_SHAPE_BITS];
+
+    uint64_t hash = (absent ^ (uintptr_t)object) * 0x9e3779b97f4a7c15;
+    struct RecentShape *recent = &recent_shapes[hash >> (64 - RECENT_SHAPE_BITS)];
+    if (recent->object == object && recent->absent == absent) {
+        for (size_t i = 0, present = 0; i < object->count; i++)
+            if (!JS_IsUninitialized(values[i]))
+                values[present++] = values[i];
+        return engine_object_with_shape(js, recent->shape, values);
+    }
+    JSValue result = JS_NewObject(js);
+    for (size_t i = 0; i < object->count; i++)
+        if (!JS_IsUninitialized(values[i]))
+            JS_DefinePropertyValue(js, result, object->members[i].atom, values[i], JS_PROP_C_W_E);
+    if (object->count <= 64) {
+        recent->object = object;
+        recent->absent = absent;
+        engine_retain_shape(js, result, &recent->shape);
+    }
+    return result;
+}
+
 static JSValue read_object(Reader *reader, const Schema *object) {
     if (!consume(reader, '{'))
         return mismatch_kind(KIND_OBJECT);
@@ -140,7 +171,7 @@ static JSValue read_object(Reader *reader, const Schema *object) {
         values[i] = JS_UNINITIALIZED;
     if (!consume(reader, '}') && JS_IsException(read_fields(reader, object, values)))
         return JS_EXCEPTION;
-    bool is_complete = true;
+    uint64_t absent = 0;
     for (size_t i = 0; i < object->count; i++) {
         if (!JS_IsUninitialized(values[i]))
             continue;
@@ -152,15 +183,9 @@ static JSValue read_object(Reader *reader, const Schema *object) {
         if (!JS_IsUndefined(value) || field->is_inherited)
             values[i] = value;
         else
-            is_complete = false;
+            absent |= (uint64_t)1 << i % 64;
     }
-    if (is_complete)
-        return engine_object_like(js, object->extra, values);
-    JSValue result = JS_NewObject(js);
-    for (size_t i = 0; i < object->count; i++)
-        if (!JS_IsUninitialized(values[i]))
-            JS_DefinePropertyValue(js, result, object->members[i].atom, values[i], JS_PROP_C_W_E);
-    return result;
+    return absent ? partial_object(object, values, absent) : engine_object_like(js, object->extra, values);
 }
 
 static JSValue read_union(Reader *reader, const Schema *schema) {

@@ -5,6 +5,7 @@
 
 #include "decimals.h"
 #include "dtoa.h"
+#include "engine.h"
 #include "schema.h"
 
 // JS_CLASS_OBJECT, which quickjs.h does not declare.
@@ -52,6 +53,8 @@ void encode_string(Slice text, Buffer *out) {
 
 // Gets the UTF-8 of a string, which the caller releases with JS_FreeCString.
 static JSValue borrow_text(JSValueConst value, Slice *text) {
+    if (engine_borrow_latin1(js, value, text))
+        return JS_UNDEFINED;
     text->bytes = (const uint8_t *)JS_ToCStringLen(js, &text->length, value);
     if (!text->bytes)
         return JS_EXCEPTION;

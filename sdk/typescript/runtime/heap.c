@@ -32,10 +32,15 @@ static _Noreturn void out_of_memory(void) {
 
 // Rounds `*size` up to its size class, and returns the index of that class.
 static size_t classify(size_t *size) {
+    if (*size <= 128) {
+        size_t last = *size ? *size - 1 : 0;
+        *size = (last | 7) + 1;
+        return last >> 3;
+    }
     if (*size > MEMORY_BYTES)
         out_of_memory();
-    size_t last = *size ? *size - 1 : 0;
-    size_t shift = last < 128 ? 3 : 28 - (size_t)__builtin_clzl(last);
+    size_t last = *size - 1;
+    size_t shift = 28 - (size_t)__builtin_clzl(last);
     *size = ((last >> shift) + 1) << shift;
     return (shift - 3) * 8 + (last >> shift);
 }

@@ -85,8 +85,8 @@ static bool skip_byte(Reader *reader, uint8_t one, uint8_t other) {
 static size_t read_digits(Reader *reader, uint64_t *value) {
     const uint8_t *start = reader->at, *at = start;
     uint64_t sum = 0;
-    for (; at < reader->end && *at >= '0' && *at <= '9'; at++)
-        sum = sum * 10 + (uint64_t)(*at - '0');
+    for (uint64_t digit; at < reader->end && (digit = *at - (uint64_t)'0') < 10; at++)
+        sum = sum * 10 + digit;
     reader->at = at;
     *value = sum;
     return (size_t)(at - start);
@@ -120,6 +120,10 @@ JSValue read_number(Reader *reader, Kind kind) {
     size_t digits = read_digits(reader, &magnitude);
     bool is_valid = digits == 1 || (digits > 1 && start[is_negative] != '0');
     const uint8_t *integer_end = reader->at;
+    // Most numbers are small integers that end a field, and need none of the checks below.
+    if (is_valid && digits <= 9 && !is_negative && kind != KIND_BIGINT && kind != KIND_INT64 &&
+        integer_end < reader->end && (*integer_end == ',' || *integer_end == '}'))
+        return JS_NewInt32(js, (int32_t)magnitude);
     if (skip_byte(reader, '.', '.')) {
         // In JSON Schema, a number with a zero fraction is an integer.
         const uint8_t *fraction = reader->at;

@@ -70,10 +70,13 @@ BINDING(has) {
 }
 
 BINDING(put) {
+    // The buffer of the previous write. It is taken while in use, because a getter or a refinement can write too.
+    static Buffer spare;
     Slice table, key;
-    Buffer document = {0};
     if (!borrow_row(arguments, &table, &key))
         return JS_EXCEPTION;
+    Buffer document = {spare.bytes, 0, spare.capacity};
+    spare = (Buffer){0};
     prepare_write(table, key);
     bool is_valid = encode(schema_of(arguments[2]), arguments[3], unknown_find(table, key), &document);
     // As in 0.4.0, a write that throws also counts. It determines the size of the next page, and so the prefetched rows.
@@ -81,7 +84,9 @@ BINDING(put) {
     if (!is_valid)
         return throw_row_mismatch("the new row \"", table, key);
     host_put(table.bytes, table.length, key.bytes, key.length, document.bytes, document.length);
-    buffer_free(&document);
+    if (spare.bytes)
+        buffer_free(&spare);
+    spare = document;
     release_row(arguments, table, key);
     return JS_UNDEFINED;
 }

@@ -127,7 +127,7 @@ test("scans match those of the MemoryHost", async () => {
   for (let seed = 1; seed <= 10; seed++) assert.equal((await evaluate(interleaving(seed))).outcome, "applied");
 });
 
-// The numbers are the most rows that each loop reaches in a module that is built with release 0.3.0, rounded up.
+// The numbers are the most rows that each loop reaches in a module that is built with release 0.3.0.
 test("loops that write reach as many rows as in 0.3.0", async () => {
   const run = (code: string) => evaluate(`((prices, Refusal) => { ${code} })(prices, Refusal)`);
   for (const first of [0, 6000]) {
@@ -136,15 +136,18 @@ test("loops that write reach as many rows as in 0.3.0", async () => {
   }
   const [byKey, byPrice] = ['scan({ prefix: "m", limit })', 'index("price", { equals: [1e6], limit })'];
   for (const [range, body, rows] of [
-    [byKey, 'prices.put("z" + key, document)', 9400],
-    [byKey, 'prices.put("z" + key, document); prices.delete(key)', 7900],
-    [byKey, "prices.put(key, document)", 9900],
-    [byPrice, 'prices.put("z" + key, { price: 1 })', 8900],
-    [byPrice, "prices.put(key, document)", 9900],
-    [byPrice, "prices.delete(key)", 11_100],
+    [byKey, 'prices.put("z" + key, document)', 9975],
+    [byKey, 'prices.put("z" + key, document); prices.delete(key)', 8235],
+    [byKey, "prices.put(key, document)", 10_530],
+    [byKey, 'if (++count % 2 === 0) prices.put("z" + key, document)', 11_874],
+    [byPrice, 'prices.put("z" + key, { price: 1 })', 9359],
+    [byPrice, 'if (++count % 2 === 0) prices.put("z" + key, { price: 1 })', 11_419],
+    [byPrice, "prices.put(key, document)", 10_518],
+    [byPrice, "prices.delete(key)", 11_827],
   ] as const) {
     // The refusal leaves the table as it was for the next loop.
     const { outcome, code } = await run(`const limit = ${rows};
+      let count = 0;
       for (const { key, document } of prices.${range}) { ${body} }
       throw new Refusal("finished", "")`);
     assert.equal(code ?? outcome, "refused", `${range}: ${body}`);

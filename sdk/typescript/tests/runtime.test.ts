@@ -13,6 +13,51 @@ const evaluate = (code: string) => host.apply(app.evaluate, code);
 const traps = (code: string, message: RegExp) => assert.throws(() => evaluate(code), { name: "Trap", message }, code);
 const rewrite = (schema: string, json: string) => `${schema}.stringify(${schema}.parse(${JSON.stringify(json)}))`;
 
+test("objects have exactly their present fields", () => {
+  // The wide schema has more fields than the decoder's cache of shapes distinguishes.
+  for (const width of [7, 64, 70]) {
+    const code = `(() => {
+      const names = Array.from({ length: ${width} }, (_, i) => "f" + i);
+      const schema = s.object(Object.fromEntries(names.map((name) => [name, s.integer().optional()])));
+      for (let bits = 0; bits < 128; bits++) {
+        const json = JSON.stringify(Object.fromEntries(names.flatMap((name, i) => (i < 7 && bits >> i & 1 ? [[name, i]] : []))));
+        for (const change of [(row) => (row.added = 1), (row) => delete row.f0, Object.freeze, () => {}]) {
+          const row = schema.parse(json);
+          if (JSON.stringify(row) !== json || Object.values(row).includes(undefined)) return json;
+          change(row);
+        }
+      }
+      return "same";
+    })()`;
+    assert.equal(evaluate(code), "same", `${width} fields`);
+  }
+});
+
+test("keys and strings survive at every length", () => {
+  const host = start();
+  for (const character of ["b", "é", "€", "😀"]) {
+    for (let length = 1; length <= 20; length++) {
+      const texts = Array.from({ length }, (_, at) => "a".repeat(at) + character + "a".repeat(length - at - 1));
+      const code = `${JSON.stringify(texts)}.map((text) => {
+        values.put(text, text);
+        const [{ key, document }] = values.scan({ start: text, limit: 1 });
+        return [key, document];
+      })`;
+      assert.deepEqual(
+        host.apply(app.evaluate, code),
+        texts.map((text) => [text, text]),
+      );
+    }
+  }
+});
+
+test("a getter can write during a write", () => {
+  const code = `(values.put("first", 0),
+    values.put("outer", { before: 1, get nested() { values.put("inner", "x".repeat(500)); return 2 } }),
+    [values.get("outer"), values.get("inner").length])`;
+  assert.deepEqual(start().apply(app.evaluate, code), [{ before: 1, nested: 2 }, 500]);
+});
+
 test("valid JSON is rewritten exactly", () => {
   const tagged =
     's.union(s.object({ is: s.literal("a"), n: s.integer() }), s.object({ is: s.literal("b"), n: s.bigint() }))';
@@ -26,6 +71,11 @@ test("valid JSON is rewritten exactly", () => {
     ],
     ["s.string({ maxLength: 1 })", '"😀"'],
     ["s.integer()", "-9007199254740991"],
+    [
+      "s.array(s.integer())",
+      "[0,-1,999999999,1000000000,2147483648,1.0,7]",
+      "[0,-1,999999999,1000000000,2147483648,1,7]",
+    ],
     ["s.array(s.int64())", "[9223372036854775807,-9223372036854775808,2147483648,-2147483648,0]"],
     ["s.number()", "100000000000000000000"],
     ["s.json()", "[1e18,-9007199254740992.0,-0.0,-0]", "[1e+18,-9.007199254740992e+15,0,0]"],
