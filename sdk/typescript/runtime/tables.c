@@ -81,12 +81,12 @@ BINDING(put) {
     bool is_valid = encode(schema_of(arguments[2]), arguments[3], unknown_find(table, key), &document);
     // As in 0.4.0, a write that throws also counts. It determines the size of the next page, and so the prefetched rows.
     cursor_record_write(table, key);
-    if (!is_valid)
-        return throw_row_mismatch("the new row \"", table, key);
-    host_put(table.bytes, table.length, key.bytes, key.length, document.bytes, document.length);
     if (spare.bytes)
         buffer_free(&spare);
     spare = document;
+    if (!is_valid)
+        return throw_row_mismatch("the new row \"", table, key);
+    host_put(table.bytes, table.length, key.bytes, key.length, document.bytes, document.length);
     release_row(arguments, table, key);
     return JS_UNDEFINED;
 }

@@ -58,6 +58,18 @@ test("a getter can write during a write", () => {
   assert.deepEqual(start().apply(app.evaluate, code), [{ before: 1, nested: 2 }, 500]);
 });
 
+test("a failed write releases its buffer", () => {
+  const code = `(() => {
+    const [raw, big] = [table("values", s.bytes()), new Uint8Array(1000000)];
+    for (let i = 0; i < 15; i++) {
+      raw.put("big", big);
+      try { people.put("p", { name: 1 }) } catch {}
+    }
+    return new Uint8Array(48 << 20).length >> 20;
+  })()`;
+  assert.equal(start().apply(app.evaluate, code), 48);
+});
+
 test("valid JSON is rewritten exactly", () => {
   const tagged =
     's.union(s.object({ is: s.literal("a"), n: s.integer() }), s.object({ is: s.literal("b"), n: s.bigint() }))';
