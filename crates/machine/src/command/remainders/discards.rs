@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::Remainders;
-use super::schemas::{retain_overlapping, schema_of};
+use super::schemas::schema_of;
 use crate::command::buffer::{RowBuffer, RowId};
-use crate::tables::model::remainders::patch::{Item, difference};
+use crate::tables::model::remainders::patch::{Item, difference, retain_overlapping};
 use crate::{Misuse, Row, Shape, Version};
 
 impl Remainders {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Remainders;
 use crate::command::buffer::{RowBuffer, RowId, attempt};
-use crate::tables::model::remainders::patch::{self, Item};
+use crate::tables::model::remainders::patch::{self, Item, retain_overlapping};
 use crate::tables::model::remainders::{Contents, Store};
 use crate::tables::model::schema::{preserve, undeclared_fields};
 use crate::{ApplicationVersion, Misuse, Row, RowSchema, Shape, TableId};
@@ -25,20 +25,6 @@ struct Marker<'a> {
 /// Returns the fields that `schema` does not declare, or the whole document if it is too complex to examine.
 fn undeclared(schema: &RowSchema, document: &[u8]) -> Vec<Item> {
     undeclared_fields(schema.parsed(), document).unwrap_or_else(|| patch::difference(Some(document), None))
-}
-
-/// Retains the items that equal, contain or are part of any of `others`.
-pub(super) fn retain_overlapping(items: &mut Vec<Item>, others: &[Item]) {
-    let others: BTreeSet<String> = others.iter().map(|it| format!("{}/", it.pointer)).collect();
-    items.retain(|item| {
-        let path = format!("{}/", item.pointer);
-        let mut parents = path.match_indices('/').filter_map(|(end, _)| path.get(..=end));
-        parents.any(|it| others.contains(it))
-            || others
-                .range(path.clone()..)
-                .next()
-                .is_some_and(|it| it.starts_with(&path))
-    });
 }
 
 impl Remainders {
@@ -170,9 +156,11 @@ impl Remainders {
             Some(row) if !buffer.is_expired(at.id, at.key)? => attempt(self.in_shape(buffer, at, &row, shape))?,
             Some(_) | None => None,
         };
+        let variants = buffer.tables.catalog.variants();
         // Each pass keeps only the additional fields that its schema does not declare.
         for schema in std::iter::once(writer).chain(marker.superseded) {
-            let Some((merged, displaced)) = document.and_then(|it| preserve(schema.parsed(), &others, &it, written))
+            let Some((merged, displaced)) =
+                document.and_then(|it| preserve(schema.parsed(), &others, variants, &it, written))
             else {
                 return Ok(None);
             };

@@ -116,6 +116,21 @@ fn level_5_preserves_fields_of_other_variants() {
 }
 
 #[test]
+fn level_5_displaces_fields_of_the_new_variant() {
+    for (is_raised, expected) in [(false, &[][..]), (true, &["k/note=1"])] {
+        let mut shop = deployed(&tagged("t", true));
+        if is_raised {
+            super::layouts::raise(&mut shop);
+        }
+        shop.upgrade(&tagged("t", false));
+        shop.put("t", "k", json!({"tag": 2, "note": 1}));
+        shop.revert();
+        assert_eq!(rewrite(&mut shop, json!({"tag": 1})), json!({"tag": 1}));
+        assert_eq!(shop.retained(Purpose::Displaced), expected);
+    }
+}
+
+#[test]
 fn new_enum_value_requires_finalize() {
     let mut shop = deployed(&statuses(1, &[1]));
     let mut wider = statuses(1, &[1, 2]);

@@ -2,7 +2,7 @@
 //! values. `None` is an absent field or row.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -57,6 +57,20 @@ pub(crate) fn without(mut items: Vec<Item>, others: &[Item]) -> Vec<Item> {
     let others: BTreeMap<_, _> = others.iter().map(|item| (&item.pointer, &item.value)).collect();
     items.retain(|item| others.get(&item.pointer) != Some(&&item.value));
     items
+}
+
+/// Retains the items that equal, contain or are part of any of `others`.
+pub(crate) fn retain_overlapping(items: &mut Vec<Item>, others: &[Item]) {
+    let others: BTreeSet<String> = others.iter().map(|it| format!("{}/", it.pointer)).collect();
+    items.retain(|item| {
+        let path = format!("{}/", item.pointer);
+        let mut parents = path.match_indices('/').filter_map(|(end, _)| path.get(..=end));
+        parents.any(|it| others.contains(it))
+            || others
+                .range(path.clone()..)
+                .next()
+                .is_some_and(|it| it.starts_with(&path))
+    });
 }
 
 /// The values that survive a write, and those that it overwrites.

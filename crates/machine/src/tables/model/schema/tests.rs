@@ -1,10 +1,16 @@
+use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::tables::model::remainders::patch::Item;
 
 fn declares_more(one: &Schema, other: &Schema) -> bool {
     undeclared::declares_more(one, other, Variants::Separate)
+}
+
+fn preserve(writer: &Schema, others: &[&Schema], stored: &[u8], written: &[u8]) -> Option<(Bytes, Vec<Item>)> {
+    undeclared::preserve(writer, others, Variants::Separate, stored, written)
 }
 
 fn parse(schema: &Value) -> Schema {
@@ -391,6 +397,27 @@ fn field_of_one_variant_is_undeclared_in_others() {
 }
 
 #[test]
+fn large_union_covers_an_equal_one() {
+    let variants = (0..300).map(|at| object(json!({format!("v{at}"): of("integer")})));
+    let union = json!({"oneOf": Vec::from_iter(variants)});
+    assert!(!declares_more(
+        &parse(&union),
+        &parse(&with(union.clone(), "title", "Copy"))
+    ));
+}
+
+#[test]
+fn unknown_tag_selects_all_variants() {
+    let (first, second) = (json!({"enum": [1]}), json!({"enum": [2]}));
+    let one = object(json!({"t": {"enum": [1, 3]}, "p": object(json!({"k": second, "x?": {}}))}));
+    let other = json!({"anyOf": [
+        object(json!({"t": first, "p": object(json!({"k": first, "x?": {}}))})),
+        object(json!({"t": second, "p": object(json!({"k": second}))})),
+    ]});
+    assert!(declares_more(&parse(&one), &parse(&other)));
+}
+
+#[test]
 fn field_of_a_narrower_variant_is_undeclared() {
     let untagged = object(json!({"a": {"enum": [1, 2]}}));
     let old = json!({"anyOf": [untagged, object(json!({"a": {"enum": [1]}, "b": of("null")}))]});
@@ -448,6 +475,49 @@ proptest! {
             prop_assert_eq!(preserve(one, &[], &document, &document), None);
         }
     }
+}
+
+#[test]
+fn change_of_variant_displaces_unread_fields() {
+    let (narrow, wide) = (object(json!({"a?": {}})), object(json!({"a?": {}, "x?": {}})));
+    for (bank, card, stored, written, pointer) in [
+        (json!({}), json!({"p?": {}}), json!(1), None, "/p"),
+        (json!({}), json!({"p?": {}}), json!(1), Some(json!(2)), "/p"),
+        (
+            json!({"p": narrow}),
+            json!({"p": wide}),
+            json!({"x": 1}),
+            Some(json!({})),
+            "/p/x",
+        ),
+        (
+            json!({"p": narrow}),
+            json!({"p": {}}),
+            json!({"x": 1}),
+            Some(json!({})),
+            "/p/x",
+        ),
+        (
+            json!({"p": array(narrow)}),
+            json!({"p": array(wide)}),
+            json!([{"x": 1}]),
+            Some(json!([{}])),
+            "/p",
+        ),
+    ] {
+        let schema = json!({"oneOf": [tagged("bank", bank), tagged("card", card)]});
+        let stored = json!({"t": "bank", "p": stored});
+        let written = written.map_or(json!({"t": "card"}), |it| json!({"t": "card", "p": it}));
+        assert_eq!(
+            write(&schema, &stored, &written),
+            Some((written, vec![pointer.to_owned()]))
+        );
+    }
+    let declared = json!({"oneOf": [tagged("bank", json!({"p": {}})), tagged("card", json!({}))]});
+    assert_eq!(
+        write(&declared, &json!({"t": "bank", "p": 1}), &json!({"t": "card"})),
+        None
+    );
 }
 
 #[test]

@@ -21,16 +21,19 @@ const POINTER_BYTES_MAX: usize = 1024;
 /// The nodes that can describe one place in a document. Empty for an undeclared field.
 type Nodes = BTreeSet<NodeId>;
 
-/// How [`declares_more`] compares an object with the variants of a tagged union that its own tags do not exclude.
+/// Whether a field that one variant of a tagged union declares counts as declared in the other variants under comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Variants {
-    /// A field is declared if any of them declares it. Levels before 5 use this, although a write sees only one variant.
+    /// It does. Levels before 5 use this, although an application reads only the fields of a row's own variant.
     Merged,
-    /// A field is declared if each of them declares it.
+    /// Each variant has only its own fields.
     Separate,
 }
 
 /// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
+///
+/// If it returns `false` with [`Variants::Separate`], [`preserve`] with the writer `other` keeps no field of `one` in a
+/// document that both schemas accept.
 pub(crate) fn declares_more(one: &Schema, other: &Schema, variants: Variants) -> bool {
     one.digest != other.digest && find_undeclared(one, other, variants).unwrap_or(true)
 }
@@ -94,15 +97,18 @@ fn tags_of<'s>(schema: &'s Schema, object: &'s Alternative, budget: &mut Budget)
 /// A field is displaced if `writer` would reject it, or if the document would be too large. A changed array is displaced
 /// if it loses undeclared fields. A value that is too complex to examine is also displaced, so that nothing is lost.
 /// So is a field that one of the schemas `others` has only for another variant than the written one, or that the write
-/// appears to rename, if either version uses Serde.
+/// appears to rename, if either version uses Serde. With [`Variants::Separate`], a change of variant displaces every other
+/// undeclared field of the stored variant that it removes or overwrites.
 pub(crate) fn preserve(
     writer: &Schema,
     others: &[&Schema],
+    variants: Variants,
     stored: &[u8],
     written: &[u8],
 ) -> Option<(Bytes, Vec<Item>)> {
     let mut walk = Walk::new(writer, DOCUMENT_STEPS_MAX);
     walk.others = others;
+    walk.changes_variant = (variants == Variants::Separate).then_some(false);
     let merged = match writer.root {
         Some(root) => walk.merge(&Nodes::from([root]), "", stored.trim_ascii(), written.trim_ascii(), 0),
         None => (stored == written).then_some(()),
@@ -110,6 +116,14 @@ pub(crate) fn preserve(
     let Walk {
         kept, mut displaced, ..
     } = walk;
+    if merged.is_some() && walk.changes_variant == Some(true) {
+        displaced.extend(lost_with_variant(
+            writer,
+            stored,
+            written,
+            &[&kept[..], &displaced].concat(),
+        ));
+    }
     if merged.is_some() && kept.is_empty() && displaced.is_empty() {
         return None;
     }
@@ -127,6 +141,16 @@ pub(crate) fn preserve(
         displaced = vec![item("", stored)];
     }
     Some((document, displaced))
+}
+
+/// Returns the values of `stored` that `written` lacks and that contain an undeclared field, except for the `saved` ones.
+fn lost_with_variant(writer: &Schema, stored: &[u8], written: &[u8], saved: &[Item]) -> Vec<Item> {
+    let mut lost = patch::without(patch::difference(Some(stored), Some(written)), saved);
+    lost.retain(|item| item.value.is_some());
+    if let Some(undeclared) = undeclared_fields(writer, stored) {
+        patch::retain_overlapping(&mut lost, &patch::without(undeclared, saved));
+    }
+    lost
 }
 
 /// Returns the fields of a document that `schema` does not declare, or `None` if a limit is exceeded.
@@ -153,6 +177,8 @@ struct Walk<'s> {
     budget: Budget,
     kept: Vec<Item>,
     displaced: Vec<Item>,
+    /// Whether the write selects a variant that the stored document does not, or `None` if that is not examined.
+    changes_variant: Option<bool>,
 }
 
 impl<'s> Walk<'s> {
@@ -163,6 +189,7 @@ impl<'s> Walk<'s> {
             budget: Budget(steps),
             kept: Vec::new(),
             displaced: Vec::new(),
+            changes_variant: None,
         }
     }
 
@@ -210,8 +237,22 @@ impl<'s> Walk<'s> {
         })
     }
 
-    /// Returns the smallest sets of `candidates` that a document of `object`, which has `tags`, can select. Any document
-    /// selects a union of these sets.
+    /// Returns the alternatives that either document selects, and records whether the write adds one.
+    fn variants_of_write(
+        &mut self,
+        objects: &[&'s Alternative],
+        stored: &Members<'_>,
+        written: &Members<'_>,
+    ) -> Option<Vec<&'s Alternative>> {
+        let selected = self.variants(objects, &[stored, written])?;
+        if self.changes_variant == Some(false) && selected.len() > 1 {
+            self.changes_variant = Some(self.variants(objects, &[stored])?.len() < selected.len());
+        }
+        Some(selected)
+    }
+
+    /// Returns the smallest sets of `candidates` that a document of `object`, which has `tags`, can select. It also
+    /// returns the complete set, which an unknown tag selects.
     fn selections(
         &mut self,
         candidates: Vec<&'s Alternative>,
@@ -223,8 +264,8 @@ impl<'s> Walk<'s> {
         }
         let required = candidates.iter().map(|it| tags_of(self.schema, it, &mut self.budget));
         let required: Vec<_> = required.collect::<Option<_>>()?;
-        let mut selections = BTreeSet::new();
-        for own in &required {
+        let mut selections = BTreeSet::from([Vec::from_iter(0..candidates.len())]);
+        for own in BTreeSet::from_iter(&required) {
             let is_excluded = own.iter().any(|(name, value)| {
                 object.required.contains(&**name)
                     && schema.check(object.member(name), value, 0, &mut self.budget).is_some()
@@ -240,9 +281,6 @@ impl<'s> Walk<'s> {
                 let selected = (0..candidates.len()).filter(|at| required[*at].iter().all(is_known));
                 selections.insert(selected.collect::<Vec<_>>());
             }
-        }
-        if selections.is_empty() {
-            return Some(vec![candidates]);
         }
         let resolve = |selected: Vec<usize>| selected.into_iter().map(|at| candidates[at]).collect();
         Some(selections.into_iter().map(resolve).collect())
@@ -307,7 +345,7 @@ impl<'s> Walk<'s> {
                 self.displaced.push(item(pointer, stored));
             }
         } else if let Some((stored, written)) = members(stored).zip(members(written)) {
-            let containers = self.variants(&containers, &[&stored, &written])?;
+            let containers = self.variants_of_write(&containers, &stored, &written)?;
             let renamed = self.renamed(&containers, pointer, &stored, &written)?;
             let (parent, mut is_open) = (pointer, None);
             for (name, value) in &stored {
