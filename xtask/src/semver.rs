@@ -103,10 +103,23 @@ fn describe_current(root: &Path, library: &str) -> anyhow::Result<PathBuf> {
     Ok(renamed)
 }
 
-/// Changes the name of the root module, with which the tool begins every importable path.
+/// Changes the name of the root module, with which the tool begins every importable path. Its items also stay
+/// importable through a submodule with the old name, as they do through `pub use ::server`.
 fn rename_crate(description: &mut Value, name: &str) -> Option<()> {
     let root = description.get("root")?.as_u64()?;
-    *description.pointer_mut(&format!("/index/{root}/name"))? = name.into();
+    let index = description.get_mut("index")?.as_object_mut()?;
+    // rustdoc numbers its items from zero, so this id is unused.
+    let id = u32::MAX;
+    let module = index.get_mut(&root.to_string())?;
+    let mut submodule = module.clone();
+    *submodule.get_mut("id")? = id.into();
+    *submodule.pointer_mut("/inner/module/is_crate")? = false.into();
+    *module.get_mut("name")? = name.into();
+    module
+        .pointer_mut("/inner/module/items")?
+        .as_array_mut()?
+        .push(id.into());
+    index.insert(id.to_string(), submodule);
     Some(())
 }
 
@@ -127,11 +140,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_root_module_is_renamed() {
-        let described = |name| serde_json::json!({"root": 7, "index": {"1": {"name": "server"}, "7": {"name": name}}});
-        let mut description = described("server");
+    fn renamed_crate_keeps_its_name_as_a_module() {
+        let module = |id: u32, name: &str, items: &[u32]| {
+            let inner = serde_json::json!({"module": {"is_crate": id == 7, "items": items}});
+            serde_json::json!({"id": id, "name": name, "inner": inner})
+        };
+        let mut description = serde_json::json!({"root": 7, "index": {"7": module(7, "server", &[1])}});
         assert_eq!(rename_crate(&mut description, "seachange"), Some(()));
-        assert_eq!(description, described("seachange"));
+        let index = &description["index"];
+        assert_eq!(index["7"], module(7, "seachange", &[1, u32::MAX]));
+        assert_eq!(index[u32::MAX.to_string()], module(u32::MAX, "server", &[1]));
         assert_eq!(rename_crate(&mut serde_json::json!({"root": 7}), "seachange"), None);
     }
 
