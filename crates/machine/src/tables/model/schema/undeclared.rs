@@ -21,10 +21,10 @@ const POINTER_BYTES_MAX: usize = 1024;
 /// The nodes that can describe one place in a document. Empty for an undeclared field.
 type Nodes = BTreeSet<NodeId>;
 
-/// Whether a field that one variant of a tagged union declares counts as declared in the other variants under comparison.
+/// The rule for deciding which fields a tagged union declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Variants {
-    /// It does. Levels before 5 use this, although an application reads only the fields of a row's own variant.
+    /// The variants share their fields. Levels before 5 use this rule, which can lose a field.
     Merged,
     /// Each variant has only its own fields.
     Separate,
