@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::apps::{self, conversion, gc, rehearsal, verification};
-use crate::change::{dispatch, level};
+use crate::change::dispatch;
 use crate::members::admission;
 use crate::security::{backups, certificates};
 use crate::state::machine::{Machine, World};
@@ -44,11 +44,11 @@ impl Machine {
             Body::Tick => self.expire_keys(index, world.txn)?,
             Body::SetRandomSecret(secret) => self.set_random_secret(index, secret),
             Body::RequestBackup(_) => Decision::Done { index },
-            Body::RaiseLevel(level) => level::raise(self.catalog_mut(), index, time, with_all_members(level)),
+            Body::RaiseLevel(level) => self.raise_level(index, with_all_members(level), &*world.txn)?,
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
-            Body::RaiseWithout(requested) => level::raise(self.catalog_mut(), index, time, requested),
+            Body::RaiseWithout(requested) => self.raise_level(index, requested, &*world.txn)?,
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
             Body::PinConsumer(pin) => self.pin_consumer(index, &pin),

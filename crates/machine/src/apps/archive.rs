@@ -68,6 +68,21 @@ impl ArchivedVersion {
             .transpose()
     }
 
+    /// Passes each archived version of an application to `visit`.
+    pub(crate) fn for_each(
+        state: &dyn StateRead,
+        application: &str,
+        visit: &mut dyn FnMut(Self),
+    ) -> Result<(), crate::StateError> {
+        let (range, mut result) = (bounds::prefix_range(row_key(application, b"")), Ok(()));
+        let mut decode = |key: &[u8], row: &Row| {
+            result = crate::state::system::decode(key, &row.document).map(&mut *visit);
+            result.is_ok()
+        };
+        state.scan(ARCHIVE_TABLE, &range.start, Some(&range.end), false, &mut decode)?;
+        result
+    }
+
     /// Returns a read request for an archived version. If the version is archived, the read returns it as an encoded
     /// document.
     #[must_use]

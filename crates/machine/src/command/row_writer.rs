@@ -28,7 +28,7 @@ pub(crate) struct RowWriter<'c, 'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UndeclaredFields {
     Preserve,
-    /// For a copy, because its source decides which fields a row has.
+    /// For a verified migration, because its source decides which fields a row has.
     Replace,
 }
 

@@ -190,6 +190,8 @@ features! {
     BoundedScans 4 "a command that alternates scans and writes can take quadratic time";
     /// Writes also preserve a field that the writer declares only for other variants of a tagged union.
     VariantFields 5 "a write can lose a field that its version declares only for another variant of a tagged union";
+    /// An imported row preserves the undeclared fields of the row that it replaces, as a command's write does.
+    ImportedFields 5 "an import discards the fields that only another version declares from the rows that it replaces";
 }
 
 #[cfg(test)]

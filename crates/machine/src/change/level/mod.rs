@@ -8,13 +8,15 @@
 //! binary supports a higher one. Nodes of every release then treat it as a member that is not ready.
 
 pub(crate) mod features;
+mod variant_fields;
 
 use std::collections::BTreeSet;
 
 use crate::change::lifecycle;
+use crate::state::machine::Machine;
 use crate::{
     Blocker, BlockerKind, Catalog, ChangeEventKind, Decision, Feature, Index, Level, Node, NodeId, Raise, RaiseWithout,
-    RegisterNode, Stage, Subject, TimeMs, refused,
+    RegisterNode, Stage, StateError, StateRead, Subject, TimeMs, refused,
 };
 
 /// The separator between a binary's version and its real maximum level, in the registration of a member that holds the
@@ -69,9 +71,25 @@ fn leaves_majority(catalog: &Catalog, without: &BTreeSet<NodeId>) -> bool {
     without.is_empty() || catalog.is_majority(catalog.voters.difference(without).count())
 }
 
-/// Raises the level, or rejects the request. The members in `without` will need a newer binary before they can continue
-/// to apply entries.
-pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithout) -> Decision {
+impl Machine {
+    /// Raises the level, or rejects the request. The members in `without` will need a newer binary before they can
+    /// continue to apply entries.
+    pub(crate) fn raise_level(
+        &mut self,
+        index: Index,
+        request: RaiseWithout,
+        state: &dyn StateRead,
+    ) -> Result<Decision, StateError> {
+        let (time, level) = (self.position.time, request.level);
+        let decision = raise(self.catalog_mut(), index, time, request);
+        if matches!(decision, Decision::Done { .. }) && level == Feature::VariantFields.level() {
+            self.mark_variant_fields(state)?;
+        }
+        Ok(decision)
+    }
+}
+
+fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithout) -> Decision {
     let RaiseWithout { level, without } = request;
     if level.0 != catalog.cluster.level.0 + 1 {
         let reason = format!(
@@ -111,9 +129,6 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
             crate::tables::remainders::stores::open_shapes(catalog, &name);
             crate::tables::checks::begin_missing(catalog, &name);
         }
-    }
-    if level == Feature::VariantFields.level() {
-        crate::tables::remainders::fields::mark_variant_fields(catalog);
     }
     let what = ChangeEventKind::LevelRaised {
         level,

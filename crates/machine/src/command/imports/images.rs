@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::Imports;
 use crate::Misuse;
 use crate::command::buffer::RowId;
+use crate::command::row_writer::UndeclaredFields;
 use crate::migration::model::journal::RowImage;
 
 impl Imports<'_> {
@@ -66,7 +67,7 @@ impl Imports<'_> {
         // The size limit of a command does not apply, because one source entry can contain many commands.
         self.reset_budgets();
         let image = self.as_written(table, key, image)?;
-        self.put_copy(table, key, &image.document)?;
+        self.put_copy(table, key, &image.document, UndeclaredFields::Replace)?;
         if let Some(at) = image.expires_at {
             let (id, _) = self.tables.find(table)?;
             self.path

@@ -83,7 +83,12 @@ impl<'a> Imports<'a> {
                 ImportResult::Same
             }),
             Some(document) => {
-                self.put_copy(table, key, &document)?;
+                let undeclared = if self.tables.catalog.has(Feature::ImportedFields) {
+                    UndeclaredFields::Preserve
+                } else {
+                    UndeclaredFields::Replace
+                };
+                self.put_copy(table, key, &document, undeclared)?;
                 self.path.indexes.allow_imported_duplicates();
                 if let Some(until) = until {
                     self.path
@@ -137,12 +142,17 @@ impl<'a> Imports<'a> {
         }
     }
 
-    /// Writes a row of a migration's source unchanged, because the source decides which fields it has.
-    fn put_copy(&mut self, table: &str, key: &[u8], document: &[u8]) -> Result<(), Misuse> {
+    fn put_copy(
+        &mut self,
+        table: &str,
+        key: &[u8],
+        document: &[u8],
+        undeclared: UndeclaredFields,
+    ) -> Result<(), Misuse> {
         let (id, shape) = self.tables.find(table)?;
         self.path
             .writer()
-            .put_row(RowId::new(table, id, key), shape, document, UndeclaredFields::Replace)
+            .put_row(RowId::new(table, id, key), shape, document, undeclared)
     }
 }
 

@@ -7,7 +7,7 @@ use super::{Contents, Store, stores};
 use crate::manifest::TableSpec;
 use crate::tables::model::moves::Side;
 use crate::tables::model::schema::{Variants, declares_more};
-use crate::{Catalog, Feature, RowSchema, TableId, Upgrade, Version};
+use crate::{Catalog, Contract, Feature, Manifest, RowSchema, TableId, Upgrade, Version};
 
 /// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
 /// drop stay in their rows. Changing this requires a new level.
@@ -143,7 +143,7 @@ fn for_each_moved(catalog: &mut Catalog, name: &str, visit: &dyn Fn(&mut Catalog
 }
 
 /// Adds the markers that the revertible upgrades lack because they switched without [`Feature::VariantFields`].
-pub(crate) fn mark_variant_fields(catalog: &mut Catalog) {
+pub(crate) fn mark_open_upgrades(catalog: &mut Catalog) {
     let changes = catalog.applications.values().filter_map(|it| it.reversible);
     let upgrades: Vec<Upgrade> = changes.filter_map(|it| catalog.upgrade(it).cloned()).collect();
     for upgrade in upgrades {
@@ -163,6 +163,42 @@ pub(crate) fn mark_variant_fields(catalog: &mut Catalog) {
             mark_both(catalog, (table.side(), table.side()));
         }
         for_each_moved(catalog, name, &mark_both);
+    }
+}
+
+/// Adds the markers that a formerly active version lacks because it ran without [`Feature::VariantFields`].
+///
+/// A finalized upgrade is no exception, because it did not report that it dropped these fields.
+pub(crate) fn mark_earlier_version(catalog: &mut Catalog, earlier: &Manifest, contract: &Contract) {
+    let (name, before) = (&earlier.application, catalog.clone());
+    let Some(application) = before.applications.get(name) else {
+        return;
+    };
+    let upgrade = application.reversible.and_then(|it| before.upgrade(it));
+    let previous = upgrade.and_then(|it| Some((it.from?, &it.tables_before)));
+    for (version, ids) in previous
+        .into_iter()
+        .chain(application.active.zip(Some(&application.tables)))
+    {
+        let specs = application.versions.get(&version).into_iter();
+        for spec in specs.flat_map(|it| &it.manifest.tables) {
+            let Some((id, own)) = ids.get(&spec.name).zip(before.row_schema(name, version, &spec.name)) else {
+                continue;
+            };
+            let table = Side {
+                name: &spec.name,
+                id: *id,
+                shape: spec.shape,
+            };
+            let same = earlier.table(&spec.name).filter(|it| it.shape == spec.shape);
+            let moved = contract.moves.iter().filter(|it| it.from == spec.name).map(|it| &it.to);
+            let names = same.map(|it| &it.name).into_iter().chain(moved);
+            for declared in names.filter_map(|it| contract.row_schemas.get(it)) {
+                if Variants::Merged.covers(own, declared) {
+                    mark(catalog, name, table, earlier.version, declared, own);
+                }
+            }
+        }
     }
 }
 

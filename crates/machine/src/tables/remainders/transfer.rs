@@ -467,7 +467,7 @@ impl Machine {
     }
 
     /// Returns the store with the given contents, and creates it if necessary.
-    pub(super) fn open_store(&mut self, name: &str, table: &str, version: Version, contents: Contents) -> Store {
+    pub(crate) fn open_store(&mut self, name: &str, table: &str, version: Version, contents: Contents) -> Store {
         if let Some(known) = self
             .catalog
             .stores(name)

@@ -149,7 +149,12 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "schemas",
-        features: &[Feature::RowSchemas, Feature::RowChecks, Feature::VariantFields],
+        features: &[
+            Feature::RowSchemas,
+            Feature::RowChecks,
+            Feature::VariantFields,
+            Feature::ImportedFields,
+        ],
         run: |cluster| Box::pin(compare_schemas(cluster)),
     },
     Step {
@@ -406,6 +411,13 @@ async fn compare_schemas(cluster: &mut LocalCluster) {
     assert!(refused.contains("/balance"), "{refused}");
     let change = line.json(&["app", "upgrade", "savings", optional, "--skip-scan"]);
     line.ok(&["change", "revert", &change["id"].to_string()]);
+    // The second import replaces a row that has the reverted version's field.
+    let file = packages[0].path().join("rows.ndjson");
+    for note in [r#","note":"x""#, ""] {
+        let row = format!(r#"{{"table":"accounts","key":"imported","document":{{"owner":"a","balance":0{note}}}}}"#);
+        std::fs::write(&file, row).unwrap();
+        line.ok(&["migrate", "start", "--from", file.to_str().unwrap(), "--app", "savings"]);
+    }
 }
 
 /// Leaves a failed timer whose command refuses its payload as the SDKs do if they cannot parse it.

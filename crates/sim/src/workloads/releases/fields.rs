@@ -1,8 +1,9 @@
 //! Two versions share a shape, and each writes a row with only the field that its own schema declares.
 
 use client::Client;
+use client::wire::{MigrationPlan, MigrationRow, MigrationRows, MigrationTableSpec};
 use host::NativeApplication;
-use machine::Version;
+use machine::{Feature, Version};
 use sdk::{Command, Refusal, Reply};
 use serde_json::{Value, json};
 
@@ -12,6 +13,8 @@ use crate::workloads::context::Context;
 
 const APPLICATION: &str = "profiles";
 const INVARIANT: &str = "a write preserves undeclared fields";
+/// The key of a row that an import replaces while version 1 is active.
+const IMPORTED: &str = "imported";
 
 pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Finding> {
     let deployer = Deployer {
@@ -25,9 +28,37 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
     deployer.install().await;
     for version in [2, 1, 2, 1] {
         deployer.activate(version).await?;
+        if version == 1
+            && context.has(Feature::ImportedFields).await
+            && let Err(error) = import(context).await
+        {
+            context.record_error(error);
+        }
     }
     context.complete();
     Ok(())
+}
+
+/// Replaces the row that only version 2 writes. If this fails, the next deployment aborts the import.
+async fn import(context: &Context) -> Result<(), client::Error> {
+    let mut plan = MigrationPlan::new(Vec::<String>::new(), APPLICATION);
+    plan.tables = vec![MigrationTableSpec {
+        from: "rows".into(),
+        to: None,
+        program: None,
+        undo: None,
+        command: None,
+    }];
+    let id = context.admin.start_migration(&plan).await?.change;
+    let rows = MigrationRows {
+        table: "rows".into(),
+        rows: vec![MigrationRow {
+            key: IMPORTED.into(),
+            document: Some("{}".into()),
+        }],
+        all: true,
+    };
+    context.admin.send_rows(id, &rows).await.map(drop)
 }
 
 pub(super) fn versions() -> impl Iterator<Item = NativeApplication> {
@@ -52,15 +83,16 @@ impl sdk::Application for Profiles {
     fn apply(&self, context: &mut sdk::Context<'_>, _: Command<'_>) -> Result<Reply, Refusal> {
         let field = format!("count{}", self.version);
         let expected = context.table::<u64>("model").get(&field)?;
-        let row = context.table::<Value>("rows").get("row")?.unwrap_or_default();
-        if row[&field].as_u64() != expected {
-            return Err(Refusal::json(
-                &json!({"row": row, "field": field, "expected": expected}),
-            ));
-        }
         let count = expected.unwrap_or(0) + 1;
+        for key in ["row"].into_iter().chain((self.version == 2).then_some(IMPORTED)) {
+            let row = context.table::<Value>("rows").get(key)?.unwrap_or_default();
+            if row[&field].as_u64() != expected {
+                let observed = json!({"key": key, "row": row, "field": field, "expected": expected});
+                return Err(Refusal::json(&observed));
+            }
+            context.table("rows").put(key, &json!({&field: count}))?;
+        }
         context.table("model").put(&field, &count)?;
-        context.table("rows").put("row", &json!({field: count}))?;
         Reply::json(&self.version)
     }
 }

@@ -162,6 +162,28 @@ fn undeclared_fields_survive_the_other_cluster() {
 }
 
 #[test]
+fn variant_fields_survive_the_other_cluster() {
+    let [union, flat] = [true, false].map(|is_union| schemas::tagged("t", is_union));
+    // The union is in the target of a cutover, or in the source after a revert.
+    for (layouts, is_reverted) in [([&flat, &union], false), ([&union, &flat], true)] {
+        for level in [Level(4), LEVEL_MAX] {
+            let mut clusters = clusters_at([level; 2], layouts);
+            if is_reverted {
+                clusters.switch();
+            }
+            clusters.serving.put("t", "k", json!({"tag": 2, "note": "x"}));
+            clusters.switch();
+            layouts::raise(&mut clusters.serving);
+            clusters.serving.put("t", "k", json!({"tag": 2}));
+            assert_eq!(clusters.serving.rows("t")["k"]["note"], "x", "{level}, {is_reverted}");
+            clusters.finalize();
+            clusters.serving.put("t", "k", json!({"tag": 2}));
+            assert_eq!(clusters.serving.rows("t")["k"]["note"] == "x", is_reverted);
+        }
+    }
+}
+
+#[test]
 fn parts_retain_their_expiry_times() {
     let old = moves::layout(&["users"], &[]);
     let mut clusters = clusters_at([LEVEL_MAX; 2], [&old, &moves::split()]);

@@ -77,7 +77,7 @@ fn later_raise_keeps_the_open_stores() {
 }
 
 /// Returns a layout whose rows have a tag. A union has the field `note` only for the tag 1.
-fn tagged(table_name: &str, is_union: bool) -> Layout {
+pub(super) fn tagged(table_name: &str, is_union: bool) -> Layout {
     let variant = |properties| json!({"type": "object", "required": ["tag"], "properties": properties});
     let schema = if is_union {
         json!({"oneOf": [variant(json!({"tag": {"const": 1}, "note": {}})), variant(json!({"tag": {"const": 2}}))]})
@@ -92,8 +92,8 @@ fn tagged(table_name: &str, is_union: bool) -> Layout {
 #[test]
 fn level_5_preserves_fields_of_other_variants() {
     for name in ["t", "renamed"] {
-        // The level rises before the upgrade, while it is open, or never.
-        for raised_at in [Some(0), Some(1), None] {
+        // The level rises before the upgrade, while it is open, after the revert, or never.
+        for raised_at in [Some(0), Some(1), Some(2), None] {
             let mut shop = deployed(&tagged("t", true));
             let mut flat = tagged(name, false);
             if name != "t" {
@@ -109,9 +109,82 @@ fn level_5_preserves_fields_of_other_variants() {
             }
             shop.revert();
             shop.settle();
+            if raised_at == Some(2) {
+                super::layouts::raise(&mut shop);
+            }
             let row = rewrite(&mut shop, json!({"tag": 2}));
             assert_eq!(row["note"] == "x", raised_at.is_some(), "{name}, {raised_at:?}: {row}");
         }
+    }
+}
+
+/// Returns a shop at level 4 with a union, in which a reverted version wrote `note` for the tag 2.
+fn reverted_variant() -> Shop {
+    let mut shop = deployed(&tagged("t", true));
+    shop.upgrade(&tagged("t", false));
+    shop.put("t", "k", json!({"tag": 2, "note": "x"}));
+    shop.revert();
+    shop
+}
+
+#[test]
+fn raise_protects_fields_of_archived_versions() {
+    let (mut shop, mut union) = (reverted_variant(), tagged("t", true));
+    union.finalize = true;
+    for _ in 0..=limits::RECENT_VERSIONS_RETAINED {
+        shop.upgrade(&union);
+    }
+    assert!(shop.catalog().row_schema("notes", Version(3), "t").is_none());
+    super::layouts::raise(&mut shop);
+    assert_eq!(rewrite(&mut shop, json!({"tag": 2}))["note"], "x");
+}
+
+#[test]
+fn raise_protects_fields_of_replaced_versions() {
+    let mut shop = deployed(&tagged("t", true));
+    shop.upgrade(&tagged("t", false));
+    shop.put("t", "k", json!({"tag": 2, "note": "x"}));
+    shop.upgrade(&tagged("t", true).replacing());
+    super::layouts::raise(&mut shop);
+    assert_eq!(rewrite(&mut shop, json!({"tag": 2}))["note"], "x");
+}
+
+#[test]
+fn variant_fields_survive_a_restore_until_purged() {
+    let mut shop = reverted_variant();
+    super::layouts::raise(&mut shop);
+    shop.run = shop.run.restored(1);
+    assert_eq!(rewrite(&mut shop, json!({"tag": 2}))["note"], "x");
+    assert!(matches!(shop.purge(), Decision::Done { .. }));
+    assert_eq!(rewrite(&mut shop, json!({"tag": 2})), json!({"tag": 2}));
+}
+
+#[test]
+fn level_5_import_preserves_undeclared_fields() {
+    use crate::apply::tests::migration_fixtures as fixtures;
+    for (is_raised, expected) in [(false, json!({"a": 2})), (true, json!({"a": 2, "c": 1}))] {
+        let mut shop = reverted();
+        if is_raised {
+            super::layouts::raise(&mut shop);
+        }
+        let plan = fixtures::plan(vec![fixtures::table("t", "t")]);
+        let change = fixtures::planned(shop.run.control(Body::PlanMigration(plan)));
+        let row = ImportedRow {
+            cursor: "k".into(),
+            key: "k".into(),
+            shape: Shape(1),
+            document: Some(r#"{"a":2}"#.into()),
+            until: None,
+        };
+        shop.apply(Body::ImportRows(ImportRows {
+            change,
+            table: 0,
+            after: String::new(),
+            rows: vec![row],
+            next: "k".into(),
+            reached: None,
+        }));
+        assert_eq!(shop.rows("t")["k"], expected);
     }
 }
 

@@ -30,6 +30,13 @@ pub(crate) enum Variants {
     Separate,
 }
 
+impl Schema {
+    /// Returns whether some place in a document has several alternatives that are objects.
+    pub(crate) fn has_object_union(&self) -> bool {
+        self.nodes.iter().any(|node| node.of_kind(Kind::Object).count() > 1)
+    }
+}
+
 /// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
 ///
 /// If it returns `false` with [`Variants::Separate`], [`preserve`] with the writer `other` keeps no field of `one` in a
