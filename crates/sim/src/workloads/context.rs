@@ -207,3 +207,13 @@ pub(super) fn post_json(path: impl Into<String>, body: &Value) -> HttpRequest {
 pub(super) fn ensure(holds: bool, invariant: &'static str, observed: impl FnOnce() -> String) -> Result<(), Finding> {
     if holds { Ok(()) } else { Err((invariant, observed())) }
 }
+
+/// Aborts the open migrations of an application.
+pub(super) async fn stop_migrations(target: &Admin, application: &str) -> Result<(), Error> {
+    for migration in target.list_migrations().await?.migrations {
+        if migration.application == application && !migration.stage.is_final() {
+            target.abort(migration.id, None).await?;
+        }
+    }
+    Ok(())
+}

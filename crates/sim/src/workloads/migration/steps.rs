@@ -20,7 +20,7 @@ use super::shop::{self, Mapping, application::APPLICATION as SHOP};
 use super::tickets::Tickets;
 use crate::operator;
 use crate::oracles::watch::Finding;
-use crate::workloads::context::ensure;
+use crate::workloads::context::{ensure, stop_migrations};
 use crate::workloads::reverts::application::{self as tickets, APPLICATION as TICKETS};
 use crate::workloads::reverts::model::Operation;
 
@@ -407,7 +407,7 @@ impl<'c> Operator<'c> {
         while !self.running().await?.iter().any(is_current) {
             self.wait("the reverse migration of tickets is behind").await;
         }
-        context.retry(|| stop(target, TICKETS)).await;
+        context.retry(|| stop_migrations(target, TICKETS)).await;
         tickets.change_spare(Operation::Delete).await?;
         let streams = context.retry(|| source.streams()).await.streams;
         for stream in streams.iter().filter(|it| it.name == journal_of(TICKETS)) {
@@ -422,7 +422,7 @@ impl<'c> Operator<'c> {
     async fn restart(&self, request: &MigrationPlan) -> u64 {
         let target = self.target();
         let attempt = || async {
-            stop(target, &request.application).await?;
+            stop_migrations(target, &request.application).await?;
             target.start_migration(request).await
         };
         self.clusters.context.retry(attempt).await.change
@@ -561,13 +561,4 @@ impl<'c> Operator<'c> {
         }
         self.wait_for_end().await
     }
-}
-
-async fn stop(target: &Admin, application: &str) -> Result<(), Error> {
-    for migration in target.list_migrations().await?.migrations {
-        if migration.application == application && !migration.stage.is_final() {
-            target.abort(migration.id, None).await?;
-        }
-    }
-    Ok(())
 }

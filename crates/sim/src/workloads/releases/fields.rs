@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Deployer;
 use crate::oracles::watch::Finding;
-use crate::workloads::context::Context;
+use crate::workloads::context::{Context, stop_migrations};
 
 const APPLICATION: &str = "profiles";
 const INVARIANT: &str = "a write preserves undeclared fields";
@@ -28,19 +28,17 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
     deployer.install().await;
     for version in [2, 1, 2, 1] {
         deployer.activate(version).await?;
-        if version == 1
-            && context.has(Feature::ImportedFields).await
-            && let Err(error) = import(context).await
-        {
-            context.record_error(error);
+        if version == 1 && context.has(Feature::ImportedFields).await {
+            context.retry(|| import(context)).await;
         }
     }
     context.complete();
     Ok(())
 }
 
-/// Replaces the row that only version 2 writes. If this fails, the next deployment aborts the import.
+/// Replaces the row that only version 2 writes.
 async fn import(context: &Context) -> Result<(), client::Error> {
+    stop_migrations(&context.admin, APPLICATION).await?;
     let mut plan = MigrationPlan::new(Vec::<String>::new(), APPLICATION);
     plan.tables = vec![MigrationTableSpec {
         from: "rows".into(),

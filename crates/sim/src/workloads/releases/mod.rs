@@ -13,7 +13,7 @@ mod unconverted;
 mod variants;
 
 use client::Client;
-use client::wire::{AppManifest, ChangeKind, ChangeRecord, Code, CommandOutcome, Stage};
+use client::wire::{AppManifest, ChangeRecord, Code, CommandOutcome, Stage};
 use host::NativeApplication;
 use server::operator::package::{Package, PackagedCode, PlanOptions};
 
@@ -113,9 +113,7 @@ impl Deployer<'_> {
 
     async fn try_request(&self, version: u32) -> anyhow::Result<()> {
         if let Some(change) = self.open_change().await? {
-            if change.kind == ChangeKind::Migration {
-                self.context.admin.abort(change.id, None).await?;
-            } else if change.to != version && change.stage == Stage::Switched {
+            if change.to != version && change.stage == Stage::Switched {
                 self.context.admin.revert(change.id, None).await?;
             }
             return Ok(());
