@@ -95,7 +95,7 @@ impl Drop for KillOnDrop {
 async fn console_demo_survives_a_visitor() {
     let (home, environment) = (tempfile::tempdir().unwrap(), environment::real::environment());
     let mut command = Command::new(program());
-    command.args(["demo", "--console", "--pause", "0", "--accounts", "20"]);
+    command.args(["demo", "--console", "--pause", "0", "--accounts", "200"]);
     let mut demo = KillOnDrop(command.env("HOME", home.path()).stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap())
         .lines()

@@ -108,7 +108,12 @@ impl Scenes<'_> {
             "another change has upgraded the ledger, or is in progress"
         );
         let package = BROKEN.package(upgrade::VERSION + 1)?;
-        let id = package.plan(self.admin, &PlanOptions::default()).await?;
+        // This version also fails to convert some accounts, for which the row check would block the switch.
+        let options = PlanOptions {
+            skip_scan: true,
+            ..PlanOptions::default()
+        };
+        let id = package.plan(self.admin, &options).await?;
         let change = self.until(id, |change| change.stage == Stage::Reverted).await?;
         progress(match change.reverted {
             Some(at) => format!(
