@@ -248,17 +248,10 @@ impl Handle {
             Body::RaiseWithout(request) => &request.without,
             _ => &empty,
         };
-        let members = self.group.view().members;
-        if let Some(member) = members
-            .iter()
-            .find(|member| member.alive && without.contains(&member.node))
-        {
-            let node = self.applied_state.catalog().node_name(member.node);
-            return Some(format!(
-                "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
-                     before raising the level without it"
-            ));
-        }
+        let running = || {
+            let mut members = self.group.view().members.into_iter();
+            members.find(|member| member.alive && without.contains(&member.node))
+        };
         let missing = || {
             let (members, levels) = (self.group.view().members, self.leader.peers().levels());
             let is_missing = |member: &MemberView| {
@@ -269,9 +262,16 @@ impl Handle {
         };
         let clock = &self.leader.environment().clock;
         let deadline = clock.now() + LEVEL_CONFIRM_TIMEOUT;
-        // A member that has just started will report its level shortly.
-        while missing().is_some() && clock.now() < deadline {
+        // A member that has just started will report its level shortly, and one that has just stopped still appears alive.
+        while (missing().is_some() || running().is_some()) && clock.now() < deadline {
             self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
+        }
+        if let Some(member) = running() {
+            let node = self.applied_state.catalog().node_name(member.node);
+            return Some(format!(
+                "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
+                     before raising the level without it"
+            ));
         }
         let node = self.applied_state.catalog().node_name(missing()?);
         Some(format!(
