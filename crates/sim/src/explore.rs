@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use crate::plan::Suite;
 use crate::run::{Report, run};
 use crate::script::Script;
+use crate::workloads::Operation;
 
 /// The stack size of a run's thread, which must hold both the simulation's stack and a guest's.
 const STACK_BYTES: usize = 144 << 20;
@@ -27,6 +28,10 @@ pub struct Exploration {
     pub elapsed: Duration,
     /// The seeds that failed, each with its violation.
     pub failures: Vec<(u64, String)>,
+    /// The number of seeds with each element of [`Report::overlaps`].
+    pub overlaps: BTreeMap<(Operation, &'static str), u64>,
+    /// The total count of each element of [`Report::outcomes`].
+    pub outcomes: BTreeMap<&'static str, u64>,
 }
 
 /// Runs a script on a new thread.
@@ -113,6 +118,12 @@ impl Exploration {
             Ok(report) => {
                 self.simulated_seconds += report.simulated as f64 / 1e9;
                 self.acknowledged += report.acknowledged;
+                for pair in report.overlaps {
+                    *self.overlaps.entry(pair).or_default() += 1;
+                }
+                for outcome in report.outcomes {
+                    *self.outcomes.entry(outcome).or_default() += 1;
+                }
                 report.violation.map(|violation| violation.to_string())
             }
             Err(error) => Some(format!("{error:#}")),

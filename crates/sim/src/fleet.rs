@@ -116,6 +116,8 @@ pub struct Machine {
     pub observed: Arc<Mutex<Observed>>,
     /// Whether the machine is powered off.
     pub powered_off: bool,
+    /// Whether the machine can never start again.
+    pub is_destroyed: bool,
     /// Whether the last request was to start the node. It may still be stopping because of an earlier request.
     pub should_run: bool,
     /// The highest level that the machine's binary supports.
@@ -220,7 +222,10 @@ impl Fleet {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
         let (bucket, tier, endpoints) = (self.bucket.clone(), self.tier.clone(), self.endpoints);
-        let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
+        let Some(machine) = self
+            .machine_mut(number)
+            .filter(|it| it.incarnation.is_none() && !it.is_destroyed)
+        else {
             return;
         };
         machine.config.kafka = kafka.and_then(|address| address.parse().ok());
@@ -276,6 +281,14 @@ impl Fleet {
     /// Kills a node's process, as with SIGKILL. Its writes are preserved, and its connections are reset.
     pub fn kill(&mut self, number: Number) {
         self.end(number, Disconnect::Reset);
+    }
+
+    /// Kills a node's process, and prevents any later start.
+    pub fn destroy(&mut self, number: Number) {
+        self.kill(number);
+        if let Some(machine) = self.machine_mut(number) {
+            machine.is_destroyed = true;
+        }
     }
 
     /// Cuts a machine's power. Unsynced writes may be lost, and its peers are not notified.
@@ -416,6 +429,7 @@ impl Machine {
             incarnation: None,
             observed: Arc::default(),
             powered_off: false,
+            is_destroyed: false,
             should_run: false,
             level_max: LEVEL_MAX,
             compile_time: Duration::ZERO,

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
-use sim::explore::{Bound, explore, run_isolated};
+use sim::explore::{Bound, Exploration, explore, run_isolated};
 use sim::oracles::logged_errors;
 use sim::plan::Suite;
-use sim::run::Report;
+use sim::run::{OPEN_STATES, Report};
 use sim::script::Script;
 use sim::shrink::shrink;
+use sim::workloads::Operation;
 
 /// Simulate whole clusters deterministically: the same seed always gives the same run
 #[derive(Debug, Parser)]
@@ -150,6 +151,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::Reverts => " --suite reverts",
         Suite::Conversions => " --suite conversions",
         Suite::Steps => " --suite steps",
+        Suite::Combined => " --suite combined",
         Suite::Disks => " --suite disks",
     };
     let report_progress = |seed: u64, failure: &str| {
@@ -170,7 +172,26 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         explored.acknowledged,
         explored.failures.len()
     );
+    if arguments.suite == Suite::Combined {
+        print_overlaps(&explored);
+    }
     explored.failures.is_empty()
+}
+
+/// Prints the number of seeds in which each operation has started in each state.
+fn print_overlaps(explored: &Exploration) {
+    let print_row = |name: &str, cells: [String; OPEN_STATES.len()]| {
+        println!("{name:<16}{}", cells.map(|cell| format!("{cell:>11}")).concat());
+    };
+    print_row("started while", OPEN_STATES.map(str::to_owned));
+    for operation in Operation::ALL {
+        let count = |state| explored.overlaps.get(&(*operation, state));
+        let cells = OPEN_STATES.map(|state| count(state).map_or("-".to_owned(), u64::to_string));
+        print_row(operation.name(), cells);
+    }
+    for (outcome, count) in &explored.outcomes {
+        println!("{outcome}: {count}");
+    }
 }
 
 fn scenario(file: &PathBuf, accept: bool) -> anyhow::Result<bool> {

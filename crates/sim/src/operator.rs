@@ -187,11 +187,8 @@ impl Operator {
         &self.admin
     }
 
-    /// Waits until the cluster has `voters` voters, and installs the applications.
-    ///
-    /// # Errors
-    /// Fails if an installation fails.
-    pub async fn install(&self, voters: usize) -> anyhow::Result<()> {
+    /// Waits until the cluster has `voters` voters.
+    pub async fn wait_for_voters(&self, voters: usize) {
         loop {
             let members = self.admin.members().await.map(|list| list.members).unwrap_or_default();
             if members.iter().filter(|member| member.voter).count() == voters {
@@ -199,6 +196,14 @@ impl Operator {
             }
             self.environment.sleep(Duration::from_millis(200)).await;
         }
+    }
+
+    /// Waits until the cluster has `voters` voters, and installs the applications.
+    ///
+    /// # Errors
+    /// Fails if an installation fails.
+    pub async fn install(&self, voters: usize) -> anyhow::Result<()> {
+        self.wait_for_voters(voters).await;
         for name in APPLICATIONS {
             let change = package(name, 1)?.plan(&self.admin, &PlanOptions::FINALIZE).await?;
             self.until(change, Stage::Finalized).await?;

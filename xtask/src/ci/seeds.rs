@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 use crate::peers::run_checked;
 
 /// The simulator's suites, each with its number of seeds.
-const SUITES: [(&str, u32); 9] = [
+const SUITES: [(&str, u32); 10] = [
+    ("combined", 8),
     ("disks", 8),
     ("reverts", 4),
     ("steps", 2),

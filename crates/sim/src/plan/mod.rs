@@ -5,6 +5,7 @@
 
 mod backups;
 mod clocks;
+mod combined;
 mod episodes;
 mod faults;
 mod founding;
@@ -42,6 +43,8 @@ pub enum Suite {
     Steps,
     /// Conversions of collections, and their reverts
     Conversions,
+    /// Every kind of operation, started while others are open, and checked with a witness application
+    Combined,
 }
 
 impl Suite {
@@ -63,6 +66,7 @@ impl Suite {
                 workloads: vec![crate::workloads::Workload::Conversions],
                 ..reverts::plan(seed)
             },
+            Suite::Combined => combined::plan(seed),
             Suite::Disks => episodes::disks::plan(seed),
         }
     }

@@ -142,6 +142,7 @@ impl Run {
             Action::Migrate => self.migrate(),
             Action::Switch(hold_ms) => self.switch(*hold_ms),
             Action::Step(step) => self.workloads.queue(*step),
+            Action::Operate(operation) => self.start_operation(*operation),
             Action::Reopen => self.reopen(),
             Action::RecoverFounder => self.recover_founder(),
             Action::OpenSessions => self.open_sessions(),

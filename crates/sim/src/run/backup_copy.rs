@@ -75,9 +75,11 @@ impl Run {
         copy: &BackupCopy,
         index: Index,
     ) -> Result<(), Finding> {
-        let restoring = copy
-            .clone()
-            .restore(index, copy.scratch.join(self.world.now().to_string()));
+        let restoring = copy.clone().restore(
+            index,
+            copy.scratch.join(self.world.now().to_string()),
+            "restored".to_owned(),
+        );
         let digest = self
             .read_backup(invariant, restoring)
             .map_err(|(name, what)| (name, format!("entry {index}: {what}")))?;
@@ -98,7 +100,14 @@ impl BackupCopy {
             .ok_or_else(|| RestoreError::Rejected("the backup is empty".to_owned()))
     }
 
-    async fn restore(self, index: Index, data: PathBuf) -> Result<StateDigest, RestoreError> {
+    /// Makes restores write to another disk.
+    pub fn on_disk(mut self, disk: Arc<dyn environment::Disk>) -> Self {
+        self.environment.disk = disk;
+        self.bucket = Bucket::new(&self.environment, self.objects.client(OPERATOR, &self.environment));
+        self
+    }
+
+    pub async fn restore(self, index: Index, data: PathBuf, name: String) -> Result<StateDigest, RestoreError> {
         let backend = |directory: &Path| {
             Ok(Arc::new(JournalBackend::open(&self.environment.disk, directory)?) as Arc<dyn Backend>)
         };
@@ -108,7 +117,7 @@ impl BackupCopy {
             epochs,
             data: &data,
             options: RestoreOptions {
-                name: "restored",
+                name: &name,
                 keep_tokens: true,
                 reset_tls: false,
                 tiering: Some(&self.transfer),

@@ -31,6 +31,9 @@ impl Run {
         self.triggers.cancel();
         self.heal();
         self.network.reset_half_open();
+        if self.workloads.is_combined() {
+            return self.conclude_combined();
+        }
         let before = self.shared.history.lock().acknowledged;
         let wanted = before + 3 * self.clients.len().min(4) as u64;
         let served = self.until(SETTLE_MAX, |run| run.shared.history.lock().acknowledged >= wanted)?;
@@ -50,7 +53,7 @@ impl Run {
         self.check_ending()
     }
 
-    fn await_agreement(&mut self) -> Result<(), Finding> {
+    pub(super) fn await_agreement(&mut self) -> Result<(), Finding> {
         if self.until(SETTLE_MAX, Run::agrees)? {
             return Ok(());
         }
@@ -59,7 +62,8 @@ impl Run {
 
     /// Returns whether every running node is serving, and has the same state as the other nodes of its cluster.
     pub(super) fn agrees(&self) -> bool {
-        let founders = self.fleet.founders();
+        let mut founders = self.fleet.founders();
+        founders.retain(|founder| self.fleet.machine(*founder).is_some_and(|it| !it.is_destroyed));
         founders.into_iter().all(|founder| self.agrees_in(founder))
     }
 

@@ -7,6 +7,7 @@ mod backup_check;
 mod backup_copy;
 mod backup_damage;
 mod checks;
+mod combined;
 mod disk_checks;
 mod feed_check;
 mod final_checks;
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+pub use self::combined::OPEN_STATES;
 use crate::clients::{REGISTERS_MIN, Sender, Shared};
 use crate::fleet::{FIRST, Fleet, HTTP_PORT, Number, start_client_machine};
 use crate::follower::Copied;
@@ -42,7 +44,7 @@ use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
 use crate::script::{Action, Event, Script, Statement};
-use crate::workloads::Workloads;
+use crate::workloads::{Operation, Workloads};
 use crate::world::{Host, Incarnation, IncarnationId, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
 
 /// The operator's machine. The clients' machines have the following numbers.
@@ -81,6 +83,10 @@ pub struct Report {
     pub acknowledged: u64,
     /// The script keywords of the actions that had an effect, and of the events that triggered actions.
     pub acted: Vec<String>,
+    /// Each operation of the combined suite, with each of the [`OPEN_STATES`] in which it has started.
+    pub overlaps: BTreeSet<(Operation, &'static str)>,
+    /// The procedures that have followed the loss of a cluster.
+    pub outcomes: Vec<&'static str>,
 }
 
 /// The state of a run in progress.
@@ -137,6 +143,7 @@ struct Run {
     /// Whether the faults have ended, so that every node must be running.
     faults_ended: bool,
     acted: Vec<String>,
+    overlaps: BTreeSet<(Operation, &'static str)>,
     /// The time and step count at the start of the current simulated second.
     second: (Nanos, u64),
 }
@@ -235,6 +242,7 @@ impl Run {
             to_start: Vec::new(),
             faults_ended: false,
             acted: Vec::new(),
+            overlaps: BTreeSet::new(),
             second: (0, 0),
         })
     }
@@ -286,7 +294,13 @@ impl Run {
         let operator = self.operator.clone();
         let voters = usize::from(script.nodes);
         let (second_operator, second_voters) = (self.second_operator.clone(), usize::from(script.second_nodes));
+        let is_combined = script.workloads.iter().any(|it| it.is_combined());
         let set_up = async move {
+            if is_combined {
+                operator.wait_for_voters(voters).await;
+                second_operator.wait_for_voters(second_voters).await;
+                return Ok(());
+            }
             operator.set_up(voters).await?;
             match second_voters {
                 0 => Ok(()),
@@ -299,6 +313,20 @@ impl Run {
             None => return Err(("set-up", "the cluster was not set up in time".to_owned())),
         }
         self.start_workloads(script)?;
+        if !is_combined {
+            self.start_clients(script)?;
+        }
+        self.began = self.world.now();
+        self.term_shown = self.term();
+        // A cutover holds commands on purpose.
+        if script.clients > 0 && script.second_nodes == 0 {
+            self.availability.start(self.began);
+        }
+        Ok(())
+    }
+
+    /// Starts the clients of the ledger, and the consumer of its events.
+    fn start_clients(&mut self, script: &Script) -> Result<(), Finding> {
         self.start_tiering();
         for number in 0..script.clients {
             let host = Host(OPERATOR.0 + 1 + u8::try_from(number).unwrap_or(u8::MAX) % 100);
@@ -317,12 +345,6 @@ impl Run {
         let reading = reading.map_err(|error| ("set-up", error.to_string()))?;
         incarnation.environment.spawn("reader", reading);
         self.clients.push(incarnation);
-        self.began = self.world.now();
-        self.term_shown = self.term();
-        // A cutover holds commands on purpose.
-        if script.clients > 0 && script.second_nodes == 0 {
-            self.availability.start(self.began);
-        }
         Ok(())
     }
 
@@ -475,6 +497,8 @@ impl Run {
             steps: self.world.steps(),
             acknowledged: self.shared.history.lock().acknowledged,
             acted: std::mem::take(&mut self.acted),
+            overlaps: std::mem::take(&mut self.overlaps),
+            outcomes: self.workloads.outcomes(),
         };
         self.world.clear();
         report

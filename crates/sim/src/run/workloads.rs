@@ -5,7 +5,7 @@ use super::{Run, SET_UP_MAX};
 use crate::fleet::{FIRST, HTTP_PORT, Machine, data, start_client_machine};
 use crate::oracles::watch::Finding;
 use crate::script::Script;
-use crate::workloads::{Target, Workload, calls, releases};
+use crate::workloads::{Target, Workload, calls, releases, witness};
 use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
@@ -13,7 +13,7 @@ const HOST_FIRST: u8 = 90;
 /// The machine of the reverts workload. The host number that follows from its position belongs to the stream reader.
 const REVERTS_HOST: Host = Host(87);
 /// Operations that each workload must complete after the faults have ended.
-const PROGRESS: u64 = 3;
+pub(super) const PROGRESS: u64 = 3;
 const OWNER_SECRET_BYTES_MAX: usize = 4096;
 
 impl Run {
@@ -50,6 +50,8 @@ impl Run {
                 REVERTS_HOST
             } else if workload == Workload::Releases {
                 releases::HOST
+            } else if workload.is_combined() {
+                witness::HOST
             } else {
                 Host(HOST_FIRST + workload as u8)
             };

@@ -3,7 +3,7 @@ use std::fmt;
 use super::Event;
 use super::write::Seconds;
 use crate::fleet::Number;
-use crate::workloads::MigrationStep;
+use crate::workloads::{MigrationStep, Operation};
 use crate::world::{FileKind, Nanos};
 
 /// A selector for one node. It is resolved when the action runs.
@@ -189,6 +189,8 @@ pub enum Action {
     Switch(u64),
     /// Queues a step for the operator of the migration workload.
     Step(MigrationStep),
+    /// Starts an operation of the combined suite.
+    Operate(Operation),
     /// Makes the first cluster serve again because the second cluster is lost.
     Reopen,
     /// Sets a cluster setting.
@@ -367,6 +369,7 @@ impl Action {
             Action::PartitionClusters => out.write_str("part"),
             Action::Migrate => out.write_str("migrate"),
             Action::Switch(ms) => write!(out, "switch {ms}"),
+            Action::Operate(operation) => write!(out, "operate {}", operation.name()),
             Action::Step(step) => write!(out, "step {}", step.name()),
             Action::Reopen => out.write_str("reopen"),
             Action::Set(name, value) => write!(out, "set {name} {value}"),

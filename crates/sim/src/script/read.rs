@@ -3,7 +3,7 @@ use std::str::FromStr;
 use client::wire::Stage;
 
 use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, Statement, Topic};
-use crate::workloads::{MigrationStep, Workload};
+use crate::workloads::{MigrationStep, Operation, Workload};
 use crate::world::{BucketFault, FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
@@ -120,6 +120,11 @@ fn workload(word: &str) -> ParseResult<Workload> {
 fn step(word: &str) -> ParseResult<MigrationStep> {
     let found = MigrationStep::ALL.into_iter().find(|step| step.name() == word);
     found.ok_or_else(|| format!("{word:?} is not a step of a migration"))
+}
+
+fn operation(word: &str) -> ParseResult<Operation> {
+    let found = Operation::ALL.iter().copied().find(|it| it.name() == word);
+    found.ok_or_else(|| format!("{word:?} is not an operation"))
 }
 
 fn event(word: &str) -> ParseResult<Event> {
@@ -278,6 +283,7 @@ fn operator_action(words: &[&str]) -> ParseResult<Action> {
         ["migrate"] => Action::Migrate,
         ["switch", ms] => Action::Switch(number(ms)?),
         ["step", name] => Action::Step(step(name)?),
+        ["operate", name] => Action::Operate(operation(name)?),
         ["reopen"] => Action::Reopen,
         ["set", name, value] => Action::Set(name.to_owned(), number(value)?),
         ["recover", "without", ref nodes @ ..] if !nodes.is_empty() => {

@@ -12,7 +12,7 @@ use machine::Feature;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::MigrationStep;
+use super::{MigrationStep, Operation};
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -45,6 +45,14 @@ pub(super) struct Status {
     pub result: Option<Result<(), Finding>>,
     /// The steps that the migration workload has yet to complete, starting with the current one.
     pub steps: VecDeque<MigrationStep>,
+    /// The operations that the witness workload has yet to start.
+    pub operations: VecDeque<Operation>,
+    /// The number of purges, recoveries, restores and lost clusters so far.
+    pub disruptions: u64,
+    /// The position of the cluster that has been destroyed.
+    pub destroyed: Option<usize>,
+    /// The procedures that have followed the loss of a cluster.
+    pub outcomes: Vec<&'static str>,
     last_error: String,
 }
 
@@ -110,12 +118,39 @@ impl Context {
         self.status.lock().completed += 1;
     }
 
+    pub fn completed(&self) -> u64 {
+        self.status.lock().completed
+    }
+
     pub fn current_step(&self) -> Option<MigrationStep> {
         self.status.lock().steps.front().copied()
     }
 
     pub fn complete_step(&self) {
         self.status.lock().steps.pop_front();
+    }
+
+    pub fn next_operation(&self) -> Option<Operation> {
+        self.status.lock().operations.pop_front()
+    }
+
+    pub fn disruptions(&self) -> u64 {
+        self.status.lock().disruptions
+    }
+
+    /// Counts a disruption, and returns their number.
+    pub fn disrupt(&self) -> u64 {
+        let mut status = self.status.lock();
+        status.disruptions += 1;
+        status.disruptions
+    }
+
+    pub fn destroyed(&self) -> Option<usize> {
+        self.status.lock().destroyed
+    }
+
+    pub fn record_outcome(&self, outcome: &'static str) {
+        self.status.lock().outcomes.push(outcome);
     }
 
     pub fn should_stop(&self) -> bool {

@@ -14,6 +14,7 @@ pub mod releases;
 mod reverts;
 mod timers;
 mod tokens;
+pub mod witness;
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use parking_lot::Mutex;
 pub use self::context::Target;
 use self::context::{Context, Status};
 pub use self::migration::{Mapping as MigrationMapping, Step as MigrationStep};
+pub use self::witness::Operation;
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -65,11 +67,15 @@ pub enum Workload {
     KafkaImport,
     /// Changes of Kafka ACLs and topic defaults.
     KafkaAdmin,
+    /// Commands whose effects can all be recognized, beside every kind of operation.
+    Witness,
+    /// The witness workload, beside the Kafka workload.
+    WitnessWithTopics,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 15] = [
+    pub const ALL: [Workload; 17] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -85,7 +91,15 @@ impl Workload {
         Workload::Conversions,
         Workload::KafkaImport,
         Workload::KafkaAdmin,
+        Workload::Witness,
+        Workload::WitnessWithTopics,
     ];
+
+    /// Returns whether the workload belongs to the combined suite, which has no other applications.
+    #[must_use]
+    pub fn is_combined(self) -> bool {
+        matches!(self, Workload::Witness | Workload::WitnessWithTopics)
+    }
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
     /// copy topics, and a switch is rejected while a collection's rules change. The expiry workload assumes a single log
@@ -115,7 +129,7 @@ impl Workload {
                 | Workload::KafkaRecovery
                 | Workload::KafkaImport
                 | Workload::KafkaAdmin
-        )
+        ) || self.is_combined()
     }
 
     /// Returns whether the workload runs only in the plans and scenarios that were written for it.
@@ -131,7 +145,7 @@ impl Workload {
                 | Workload::Releases
                 | Workload::Steps
                 | Workload::Conversions
-        )
+        ) || self.is_combined()
     }
 
     /// Returns the keyword used in scripts.
@@ -153,6 +167,8 @@ impl Workload {
             Workload::Conversions => "conversions",
             Workload::KafkaImport => "kafka-import",
             Workload::KafkaAdmin => "kafka-admin",
+            Workload::Witness => "witness",
+            Workload::WitnessWithTopics => "witness-with-topics",
         }
     }
 
@@ -173,6 +189,7 @@ impl Workload {
             Workload::Steps | Workload::Conversions => Feature::Steps,
             Workload::KafkaImport => Feature::KafkaImports,
             Workload::KafkaAdmin => Feature::Acls,
+            Workload::Witness | Workload::WitnessWithTopics => Feature::RequestKeys,
         }
     }
 
@@ -194,6 +211,8 @@ impl Workload {
             Workload::Conversions => documents::conversions::run(context).await,
             Workload::KafkaImport => kafka::import::run(context).await,
             Workload::KafkaAdmin => kafka::admin::run(context).await,
+            Workload::Witness => witness::run(context, false).await,
+            Workload::WitnessWithTopics => witness::run(context, true).await,
         }
     }
 }
@@ -226,6 +245,9 @@ pub fn native_applications(workloads: &[Workload], steps: &[MigrationStep]) -> V
     if workloads.contains(&Workload::Steps) {
         all.extend(releases::steps::versions());
     }
+    if workloads.iter().any(|it| it.is_combined()) {
+        all.extend(witness::versions());
+    }
     all
 }
 
@@ -238,6 +260,7 @@ pub fn endpoints(workloads: &[Workload]) -> Option<EndpointsFn> {
     workloads.iter().find_map(|workload| match workload {
         Workload::Calls => Some(calls::endpoints as EndpointsFn),
         Workload::Releases => Some(releases::endpoints as EndpointsFn),
+        Workload::Witness | Workload::WitnessWithTopics => Some(witness::endpoints as EndpointsFn),
         _ => None,
     })
 }
@@ -303,6 +326,44 @@ impl Workloads {
         let (_, status) = self.running.iter().find(|(it, _)| *it == Workload::Migration)?;
         status.lock().steps.push_back(step);
         Some(())
+    }
+
+    fn witness(&self) -> Option<&Mutex<Status>> {
+        let (_, status) = self.running.iter().find(|(it, _)| it.is_combined())?;
+        Some(status)
+    }
+
+    /// Returns whether the run belongs to the combined suite.
+    #[must_use]
+    pub fn is_combined(&self) -> bool {
+        self.witness().is_some()
+    }
+
+    /// Queues an operation for the witness workload. Returns `None` if that workload is not running.
+    #[must_use]
+    pub fn queue_operation(&self, operation: Operation) -> Option<()> {
+        self.witness().map(|it| it.lock().operations.push_back(operation))
+    }
+
+    /// Tells the witness workload that acknowledged writes may be lost, and which cluster is destroyed, if any.
+    #[must_use]
+    pub fn disrupt(&self, destroyed: Option<usize>) -> Option<()> {
+        let mut status = self.witness()?.lock();
+        status.disruptions += 1;
+        status.destroyed = status.destroyed.or(destroyed);
+        Some(())
+    }
+
+    /// Returns the position of the destroyed cluster, if there is one.
+    #[must_use]
+    pub fn destroyed(&self) -> Option<usize> {
+        self.witness()?.lock().destroyed
+    }
+
+    /// Returns the procedures with which the witness workload has made a cluster serve.
+    #[must_use]
+    pub fn outcomes(&self) -> Vec<&'static str> {
+        self.witness().map(|it| it.lock().outcomes.clone()).unwrap_or_default()
     }
 
     /// Returns whether every queued step has been performed and verified.

@@ -14,7 +14,7 @@ use super::TOPIC;
 use crate::fleet::KAFKA_PORT;
 use crate::workloads::context::{Context, TIMEOUT};
 
-pub(super) struct Connection {
+pub(in crate::workloads) struct Connection {
     environment: Environment,
     stream: Box<dyn Stream>,
     /// Correlation ids of the last request and the last response.
@@ -125,7 +125,7 @@ impl Connection {
 }
 
 /// Converts a response's error code into an error.
-pub(super) fn accept(api: &str, code: Code) -> anyhow::Result<()> {
+pub(in crate::workloads) fn accept(api: &str, code: Code) -> anyhow::Result<()> {
     ensure!(code == Code::NONE, "{api} failed with error {}", code.0);
     Ok(())
 }

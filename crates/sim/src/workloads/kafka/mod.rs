@@ -2,7 +2,7 @@
 //! transactional producer runs beside them.
 
 pub(super) mod admin;
-mod connection;
+pub(super) mod connection;
 mod consumer;
 pub(super) mod import;
 mod model;

@@ -1,0 +1,108 @@
+//! Plans of the combined suite: a random subset of all operations and faults, which overlap.
+
+use super::Plan;
+use super::faults::Fault;
+use crate::script::{Action, Event, NodeSelector, Script};
+use crate::workloads::{Operation, Workload};
+use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
+
+/// The operations that may lose acknowledged writes.
+const LOSSY: [Operation; 3] = [Operation::Lose, Operation::Recover, Operation::Restore];
+
+/// Returns the script for a seed.
+#[must_use]
+pub fn plan(seed: u64) -> Script {
+    let mut rng = Rng::new(seed, "combined");
+    let (nodes, second_nodes) = [(1, 1), (1, 1), (1, 1), (3, 1), (1, 3), (3, 3)][rng.index(6)];
+    let length = rng.between(10, 24) * SECOND;
+    let mut plan = Plan::new(rng, nodes + second_nodes, length);
+    let share = [250, 500, 750][plan.rng.index(3)];
+    let mut enabled = Operation::ALL.to_vec();
+    enabled.retain(|_| plan.rng.per_mille(share));
+    plan.draw_operations(&enabled);
+    if plan.rng.per_mille(800) {
+        plan.draw_cutovers(&enabled);
+    }
+    let level = enabled.contains(&Operation::Raise).then(|| plan.draw_new_binaries());
+    if plan.rng.per_mille(600) {
+        // A clock that is an hour ahead expires sessions and calls.
+        let mut kinds = Fault::between_clusters();
+        kinds.retain(|kind| *kind != Fault::Date);
+        for _ in 0..plan.rng.between(1, 5) {
+            let (kind, at) = (kinds[plan.rng.index(kinds.len())], plan.rng.below(length));
+            plan.add(kind, at);
+        }
+    }
+    plan.push(length, Action::Heal);
+    let has_topics = !LOSSY.iter().any(|it| enabled.contains(it)) && plan.rng.flip();
+    Script {
+        clients: 0,
+        workloads: vec![if has_topics {
+            Workload::WitnessWithTopics
+        } else {
+            Workload::Witness
+        }],
+        backup: enabled.contains(&Operation::Restore),
+        ..plan.into_script(seed, nodes, second_nodes, level)
+    }
+}
+
+impl Plan {
+    fn draw_operations(&mut self, enabled: &[Operation]) {
+        for operation in enabled {
+            let count = match operation {
+                Operation::Upgrade | Operation::Revert | Operation::Raise | Operation::Follow => self.rng.between(1, 3),
+                Operation::Lose if self.rng.flip() => 0,
+                _ => 1,
+            };
+            for _ in 0..count {
+                let at = self.rng.below(self.length);
+                self.push(at, Action::Operate(*operation));
+            }
+        }
+    }
+
+    /// Draws a migration and cutovers in both directions, and operations that start at their milestones.
+    fn draw_cutovers(&mut self, enabled: &[Operation]) {
+        let mut at = self.rng.below(self.length / 4);
+        if enabled.contains(&Operation::Upgrade) && self.rng.flip() {
+            self.push(at, Action::Operate(Operation::Upgrade));
+            at += SECOND;
+        }
+        self.push(at, Action::Operate(Operation::Follow));
+        for operation in [Operation::Cutover, Operation::RevertCutover, Operation::Cutover] {
+            at += self.rng.between(2 * SECOND, self.length / 3);
+            if at < self.length {
+                self.draw_milestone_operation(at, enabled);
+                self.push(at, Action::Operate(operation));
+            }
+        }
+    }
+
+    fn draw_milestone_operation(&mut self, at: Nanos, enabled: &[Operation]) {
+        let (event, operation) = if enabled.contains(&Operation::Lose) && self.rng.flip() {
+            (
+                [Event::Fenced, Event::FenceRecorded][self.rng.index(2)],
+                Some(Operation::Lose),
+            )
+        } else {
+            let event = Event::TAKEOVER[self.rng.index(Event::TAKEOVER.len())];
+            (event, self.rng.pick(enabled).copied())
+        };
+        if let Some(operation) = operation {
+            let delay = [0, 0, 1, 3][self.rng.index(4)] * MILLISECOND;
+            let action = Action::After(delay, Box::new(Action::Operate(operation)));
+            self.push(at, Action::On(event, Box::new(action)));
+        }
+    }
+
+    /// Draws the restart of each node with the current binary, and returns the level at which the run begins.
+    fn draw_new_binaries(&mut self) -> u16 {
+        for number in 1..=self.nodes {
+            let (at, who) = (self.rng.below(self.length / 3), NodeSelector::Node(number));
+            self.push(at, Action::Binary(who, machine::LEVEL_MAX.0));
+            self.push(at, Action::Restart(who, 100));
+        }
+        machine::Feature::RequestKeys.level().0
+    }
+}

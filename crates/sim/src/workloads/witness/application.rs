@@ -1,0 +1,202 @@
+//! The witness application. Each `write` leaves two rows, an index entry, an event, a timer and a call with its id.
+//!
+//! Version 2 drops a field with a new shape, version 3 moves a table, and version 4 adds an index.
+
+use client::wire::AppManifest;
+use host::NativeApplication;
+use machine::{TIMERS, Version};
+use sdk::{Call, CallResult, Command, Context, Migration, Query, Refusal, Reply};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+pub(super) const APPLICATION: &str = "witness";
+pub(super) const EVENTS: &str = "witness.events";
+pub(super) const VERSION_MAX: u32 = 4;
+/// The status that version 1 writes, and that no later version can represent.
+pub(super) const STATUS: &str = "fraud";
+
+/// The identity of a command.
+pub(super) type Id = u64;
+
+/// The payload of `write`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Write {
+    pub id: Id,
+    pub delay_ms: u64,
+}
+
+/// The value of an event.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Event {
+    pub id: Id,
+    /// See [`Order::number`].
+    pub number: u64,
+}
+
+/// A row of `orders`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Order {
+    /// The number of times that the command has run.
+    pub runs: u64,
+    /// The number of earlier commands since the application was installed.
+    pub number: u64,
+    /// The version that ran the command.
+    pub origin: u32,
+    pub visits: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+}
+
+/// The effects of one command, except its event.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Effects {
+    pub id: Id,
+    pub order: Option<Order>,
+    pub has_line: bool,
+    pub index_entries: usize,
+    pub has_timer: bool,
+    /// The number of times that the timer has run.
+    pub rings: u64,
+    pub has_call: bool,
+    /// The number of times that the call's result was delivered.
+    pub results: u64,
+}
+
+/// The response of the query `effects`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Snapshot {
+    pub version: u32,
+    /// The effects of each id, in order.
+    pub effects: Vec<Effects>,
+}
+
+pub(in crate::workloads) fn versions() -> impl Iterator<Item = NativeApplication> {
+    (1..=VERSION_MAX).map(|version| NativeApplication::new(APPLICATION, Version(version), Witness { version }))
+}
+
+pub(super) fn manifest(version: u32) -> anyhow::Result<AppManifest> {
+    let shape = if version == 1 {
+        ""
+    } else {
+        ", shape = 2, converts = [1]"
+    };
+    let index = if version == 4 {
+        ", indexes = [{ name = 'number', fields = ['number'] }]"
+    } else {
+        ""
+    };
+    let moves = if version >= 3 {
+        "moves = [{ from = 'lines', to = 'items', since = 3 }]"
+    } else {
+        ""
+    };
+    let lines = Witness { version }.lines();
+    Ok(AppManifest::from_toml(&format!(
+        "application = '{APPLICATION}'
+        version = {version}
+        endpoints = ['bank']
+        streams = [{{ name = '{EVENTS}' }}]
+        commands = [
+            {{ name = 'write' }}, {{ name = 'visit' }},
+            {{ name = 'ring', internal = true }}, {{ name = 'called', internal = true }},
+        ]
+        queries = [{{ name = 'effects' }}]
+        tables = [
+            {{ name = 'orders'{shape}{index} }},
+            {{ name = '{lines}', indexes = [{{ name = 'id', fields = ['id'] }}] }},
+            {{ name = 'counts' }}, {{ name = 'imported' }},
+        ]
+        {moves}"
+    ))?)
+}
+
+struct Witness {
+    version: u32,
+}
+
+impl Witness {
+    fn lines(&self) -> &'static str {
+        if self.version >= 3 { "items" } else { "lines" }
+    }
+
+    fn write(&self, context: &mut Context<'_>, Write { id, delay_ms }: Write) -> Result<(), Refusal> {
+        let key = id.to_string();
+        let earlier = context.table::<Order>("orders").get(&key)?;
+        let order = Order {
+            runs: earlier.map_or(0, |it| it.runs) + 1,
+            number: increment(context, "commands")?,
+            origin: self.version,
+            visits: 0,
+            status: (self.version == 1).then(|| STATUS.to_owned()),
+        };
+        context.table("orders").put(&key, &order)?;
+        context.table(self.lines()).put(&key, &json!({"id": id}))?;
+        let number = order.number;
+        context.emit(EVENTS, &key, &Event { id, number })?;
+        let due = context.time_ms() + delay_ms;
+        context.schedule(&key, due, "ring", &id)?;
+        context.call(key, Call::post("bank", "/").json(&id)?.then("called", &id)?)
+    }
+
+    fn effects(&self, context: &mut Context<'_>, id: Id) -> Result<Effects, Refusal> {
+        let key = id.to_string();
+        Ok(Effects {
+            id,
+            order: context.table("orders").get(&key)?,
+            has_line: context.table::<Value>(self.lines()).get(&key)?.is_some(),
+            index_entries: context
+                .table::<Value>(self.lines())
+                .index("id")
+                .equals(&id)
+                .rows()?
+                .len(),
+            has_timer: context.host().get(TIMERS, key.as_bytes(), &mut Vec::new()),
+            rings: context.table("counts").get(format!("ring {id}"))?.unwrap_or(0),
+            has_call: context.has_call(&key),
+            results: context.table("counts").get(format!("result {id}"))?.unwrap_or(0),
+        })
+    }
+}
+
+/// Increments a counter, and returns its previous value.
+fn increment(context: &mut Context<'_>, name: &str) -> Result<u64, Refusal> {
+    let count = context.table::<u64>("counts").get(name)?.unwrap_or(0);
+    context.table("counts").put(name, &(count + 1))?;
+    Ok(count)
+}
+
+impl sdk::Application for Witness {
+    fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
+        match command.name {
+            "write" => self.write(context, command.json()?)?,
+            "visit" => {
+                let key = command.json::<Id>()?.to_string();
+                if let Some(mut order) = context.table::<Order>("orders").get(&key)? {
+                    order.visits += 1;
+                    context.table("orders").put(&key, &order)?;
+                }
+            }
+            "ring" => drop(increment(context, &format!("ring {}", command.json::<Id>()?))?),
+            "called" => {
+                let result: CallResult<Id> = command.json()?;
+                increment(context, &format!("result {}", result.context))?;
+            }
+            _ => return Err(command.unknown()),
+        }
+        Ok(Reply::empty())
+    }
+
+    /// Returns the effects of the ids below the payload.
+    fn query(&self, context: &mut Context<'_>, query: Query<'_>) -> Result<Reply, Refusal> {
+        let effects = (0..query.json::<Id>()?).map(|id| self.effects(context, id));
+        Reply::json(&Snapshot {
+            version: self.version,
+            effects: effects.collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
+        let status = (row.to == 1).then(|| "unpaid".to_owned());
+        sdk::to_json(&Order { status, ..row.json()? })
+    }
+}
