@@ -3,8 +3,8 @@
 use super::Admin;
 use crate::Error;
 use crate::wire::{
-    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, HandoverDecided, LineageRecord, OtherCluster, Planned,
-    RevertRequest, StepTaken,
+    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, ForceRequest, HandoverDecided, LineageRecord, OtherCluster,
+    Planned, RevertRequest, StepTaken, TakeoverDryRun,
 };
 
 impl Admin {
@@ -68,5 +68,25 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn exchange_reports(&self, report: &ClusterReport) -> Result<ClusterReport, Error> {
         self.http.post_idempotent("/v1/handover/reports", report).await
+    }
+}
+
+/// The calls that follow the loss of another cluster.
+impl Admin {
+    /// Lists the inconsistencies with which this cluster would serve without another one.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send). Releases before 0.5.0 respond with `not_found`.
+    pub async fn gaps(&self, cluster: &str) -> Result<TakeoverDryRun, Error> {
+        let path = format!("/v1/handover/peers/{}/gaps", crate::http::escape(cluster));
+        self.http.get_json(&path).await
+    }
+
+    /// Like [`Admin::force_takeover`], but accepts the named losses.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send). The code is `change_refused` if a loss is not accepted.
+    pub async fn force_takeover_with(&self, id: u64, request: &ForceRequest) -> Result<StepTaken, Error> {
+        self.http.post_json(&format!("/v1/takeovers/{id}/force"), request).await
     }
 }

@@ -33,10 +33,10 @@ use crate::wire::{
     ChangeSummaryList, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
     ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, ErrorInfo, FeedSwitched,
     Health, LevelDecided, LevelInfo, LevelResponse, MemberList, MemberRequest, MemberUpdated, MembersDryRun,
-    MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest, RemovalRequest,
-    RowChangesParameters, Rows, SettingChanged, SettingList, SettingRequest, SkipDecided, SkipRequest, SkippedList,
-    SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER, TableList, TablePurged,
-    TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
+    MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, PurgeResponse, QueryReply, RaiseRequest,
+    RemovalRequest, RowChangesParameters, Rows, SettingChanged, SettingList, SettingRequest, SkipDecided, SkipRequest,
+    SkippedList, SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER, TableList,
+    TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
 };
 use crate::{Error, Options};
 
@@ -423,6 +423,16 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn purge_table(&self, app: &str, table: &str) -> Result<TablePurged, Error> {
         let path = format!("/v1/apps/{}/tables/{}/purge", escape(app), escape(table));
+        self.http.call(HttpRequest::post(path, "")).await
+    }
+
+    /// Like [`Admin::purge_app`] or, given a table, [`Admin::purge_table`], but also reports the data that remains.
+    ///
+    /// # Errors
+    /// See [`Admin::purge_app`].
+    pub async fn purge_with_warnings(&self, app: &str, table: Option<&str>) -> Result<PurgeResponse, Error> {
+        let table = table.map(|name| format!("/tables/{}", escape(name)));
+        let path = format!("/v1/apps/{}{}/purge", escape(app), table.unwrap_or_default());
         self.http.call(HttpRequest::post(path, "")).await
     }
 

@@ -3,7 +3,7 @@
 use super::{Admin, timers_query};
 use crate::Error;
 use crate::http::escape;
-use crate::wire::{ApplicationUsage, Rows, TimerKeys, TimersParameters, TimersResolved};
+use crate::wire::{ApplicationUsage, HoldResolved, Rows, TimerKeys, TimersParameters, TimersResolved};
 
 impl Admin {
     /// Returns [`Admin::usage`] together with the number of pending timers for each command.
@@ -41,5 +41,26 @@ impl Admin {
     pub async fn cancel_timers(&self, application: &str, keys: &TimerKeys) -> Result<TimersResolved, Error> {
         let path = format!("/v1/apps/{}/timers/failed/cancel", escape(application));
         self.http.post_json(&path, keys).await
+    }
+}
+
+/// The calls that end the hold of copied timers and calls.
+impl Admin {
+    /// Lets an application's held timers and calls run.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send). The code is `not_found` if none are held.
+    pub async fn resume_held_timers(&self, application: &str) -> Result<HoldResolved, Error> {
+        let path = format!("/v1/apps/{}/timers/held/resume", escape(application));
+        self.http.post_json(&path, &()).await
+    }
+
+    /// Deletes a batch of an application's held timers and calls.
+    ///
+    /// # Errors
+    /// See [`Admin::resume_held_timers`].
+    pub async fn cancel_held_timers(&self, application: &str) -> Result<HoldResolved, Error> {
+        let path = format!("/v1/apps/{}/timers/held/cancel", escape(application));
+        self.http.post_json(&path, &()).await
     }
 }

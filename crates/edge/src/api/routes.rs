@@ -125,6 +125,8 @@ routes! {
     Serving  Bulk     Control  GET    "/v1/apps/{app}/timers/failed" => timers::list_failed, Within(Read, "{app}", "timers");
     Serving  Operator Control  POST   "/v1/apps/{app}/timers/failed/cancel" => timers::cancel, Audited(&With(Change, "{app}"), Operation::CancelTimers);
     Serving  Operator Control  POST   "/v1/apps/{app}/timers/failed/retry" => timers::retry, Audited(&With(Change, "{app}"), Operation::RetryTimers);
+    Serving  Operator Control  POST   "/v1/apps/{app}/timers/held/cancel" => timers::cancel_held, Audited(&With(Change, "{app}"), Operation::CancelHeldTimers);
+    Serving  Operator Control  POST   "/v1/apps/{app}/timers/held/resume" => timers::resume_held, Audited(&With(Change, "{app}"), Operation::ResumeHeldTimers);
     Serving  Operator Control  GET    "/v1/apps/{app}/usage" => usage::show, To(See);
     Serving  Operator Control  GET    "/v1/apps/{app}/tables" => tables::list, To(See);
     Serving  Operator Control  POST   "/v1/apps/{app}/tables/{table}/purge" => removal::purge_table, Audited(&With(Change, "{app}"), Operation::PurgeTable);
@@ -200,6 +202,7 @@ routes! {
     Local    Operator Control  GET    "/v1/handover/lineage" => lineage::show, To(See);
     Local    Operator Control  GET    "/v1/handover/peers" => peers::list, To(See);
     Local    Operator Control  GET    "/v1/handover/peers/{cluster}" => peers::show, To(See);
+    Local    Operator Control  GET    "/v1/handover/peers/{cluster}/gaps" => takeovers::gaps, To(See);
     Local    Operator Control  GET    "/v1/handover/peers/{cluster}/health" => peers::health, To(See);
     Local    Ordinary Control  POST   "/v1/handover/producers" => producer_ids::allocate, To(Vouch);
     Local    Operator Control  POST   "/v1/handover/reopen" => handover::reopen, To(Operate);

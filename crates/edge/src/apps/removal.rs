@@ -1,8 +1,8 @@
 //! `POST /v1/apps/{app}/remove`, `POST /v1/apps/{app}/purge` and `POST /v1/apps/{app}/tables/{table}/purge`
 
 use axum::extract::Request;
-use client::wire::{ApplicationPurged, ApplicationRemoved, Code, RemovalRequest, TablePurged};
-use machine::{Body, PurgeApplication, PurgeTable, RemoveApplication};
+use client::wire::{ApplicationRemoved, Code, PurgeResponse, RemovalRequest};
+use machine::{Body, Catalog, DOCUMENTS, Feature, Index, PurgeApplication, PurgeTable, RemoveApplication};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{WRITE, problems};
@@ -44,24 +44,20 @@ pub(crate) async fn remove(
 /// request until `gone` is true. The application's events and consumers are then deleted as well.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
-    responses((status = 200, description = "Whether the purge is complete.", body = ApplicationPurged), Problems),
+    responses((status = 200, description = "Whether the purge is complete.", body = PurgeResponse), Problems),
 )]
 pub(crate) async fn purge(
     api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Written<ApplicationPurged>, ApiError> {
+) -> Result<Written<PurgeResponse>, ApiError> {
     let request = api.buffer(request, "a purge request").await?;
     let body = Body::PurgeApplication(PurgeApplication {
         application: application.clone(),
     });
     api.commit(request, body, false, |index| {
         let gone = !api.cluster.catalog().removed.contains_key(&application);
-        ApplicationPurged {
-            application,
-            index: index.0,
-            gone,
-        }
+        response(&api, (application, None), index, gone)
     })
     .await
 }
@@ -73,13 +69,13 @@ pub(crate) async fn purge(
 #[utoipa::path(
     post, path = "/v1/apps/{app}/tables/{table}/purge", tag = "applications", operation_id = "purge_table",
     params(("table" = String, Path, description = "The table's name.", example = "totals")),
-    responses((status = 200, description = "Whether the purge is complete.", body = TablePurged), Problems),
+    responses((status = 200, description = "Whether the purge is complete.", body = PurgeResponse), Problems),
 )]
 pub(crate) async fn purge_table(
     api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Written<TablePurged>, ApiError> {
+) -> Result<Written<PurgeResponse>, ApiError> {
     let request = api.buffer(request, "a purge request").await?;
     let body = Body::PurgeTable(PurgeTable {
         application: application.clone(),
@@ -87,12 +83,37 @@ pub(crate) async fn purge_table(
     });
     api.commit(request, body, false, |index| {
         let gone = api.cluster.catalog().retained_table(&application, &table).is_none();
-        TablePurged {
-            application,
-            table,
-            index: index.0,
-            gone,
-        }
+        response(&api, (application, Some(table)), index, gone)
     })
     .await
+}
+
+fn response(api: &Api, (application, table): (String, Option<String>), index: Index, gone: bool) -> PurgeResponse {
+    let mut response = PurgeResponse::default();
+    if gone && (table.is_none() || application == DOCUMENTS) {
+        response
+            .warnings
+            .extend(replies_warning(&api.cluster.catalog(), &application, table.as_deref()));
+    }
+    (response.application, response.table) = (application, table);
+    (response.index, response.gone) = (index.0, gone);
+    response
+}
+
+/// Describes the stored replies that the purge of an application or a collection has left, if there can be any.
+pub(crate) fn replies_warning(catalog: &Catalog, application: &str, collection: Option<&str>) -> Option<String> {
+    if !catalog.has(Feature::ReplyOwners) {
+        return Some(
+            "below level 5, the stored replies of sessions and idempotency keys remain until they expire. A repeated \
+             request returns its old reply and does not run, so use new keys"
+                .to_owned(),
+        );
+    }
+    let count = catalog.replies_left_by_purge(application, collection);
+    (count > 0).then(|| {
+        format!(
+            "stored replies from before level 5, whose application is unknown: {count}. They may contain purged data, \
+             which is never returned, but stays in backups until their session or idempotency key expires"
+        )
+    })
 }

@@ -14,6 +14,11 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
     if own.role == Role::Leader {
         notices.extend(waiting_changes(api, &catalog));
         notices.extend(unreadable_rows(&catalog));
+        notices.extend(catalog.held_schedules().filter(|_| catalog.serves()).map(|name| {
+            let cause =
+                format!("the timers and calls of {name} are held, because a migration has ended without a cutover");
+            NodeProblem::new(HealthCode::TimersHeld, cause)
+        }));
         if api.cluster.rejects_keys() && catalog.serves() {
             notices.push(rejected_keys(api, &catalog));
         }

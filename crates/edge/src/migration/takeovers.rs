@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{Code, Planned, StepTaken, TakeoverDryRun, TakeoverList, TakeoverRecord, TakeoverRequest};
-use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
+use machine::{Change, ChangeId, Subject};
 
 use super::{handover, service};
 use crate::apps::changes;
@@ -81,10 +81,12 @@ pub(crate) async fn dry_run(api: Api, request: Request) -> Result<Json<TakeoverD
 /// Force a takeover from a lost cluster
 ///
 /// Use this if the source cluster was lost after it was fenced, but before it confirmed the handover. If it has not
-/// handed over and is still running somewhere, both clusters will accept writes.
+/// handed over and is still running somewhere, both clusters will accept writes. If the copy is incomplete, the request
+/// fails unless it accepts each loss by name.
 #[utoipa::path(
     post, path = "/v1/takeovers/{takeover}/force", tag = "migrations", operation_id = "force_takeover",
     params(("takeover" = u64, Path, description = "The change's id.", example = 12)),
+    request_body(content = Option<client::wire::ForceRequest>, description = "The losses to accept.", example = json!({"accept": ["client-state"]})),
     responses((status = 200, description = "The log entry that forced the takeover.", body = StepTaken), ForceProblems),
 )]
 pub(crate) async fn force(
@@ -92,27 +94,22 @@ pub(crate) async fn force(
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Written<StepTaken>, ApiError> {
-    let request = api.buffer(request, "this body").await?;
-    let catalog = api.fresh_catalog().await?.1;
-    let takeover = catalog.takeover().filter(|(one, _)| one.0 == id);
-    let from = takeover.map(|(_, takeover)| (takeover.plan.cluster, takeover.plan.from.clone()));
-    if let Some(address) = handover::find_reachable_node(&api, &from.into_iter().collect()).await {
-        let message = format!(
-            "the other cluster responds at {address}, and may still be serving: wait for it, or permanently stop \
-                 its remaining nodes; nothing was done"
-        );
-        return Err(ApiError::new(Code::ChangeRefused, message));
-    }
-    let Some(fence) = takeover.and_then(|(_, takeover)| takeover.fence) else {
-        let message = format!("change {id} is not a pending takeover from a fenced cluster; nothing was done");
-        return Err(ApiError::new(Code::ChangeRefused, message));
-    };
-    let step = TakeoverStep::Open { fence, forced: true };
-    let change = ChangeId(id);
-    let body = Body::StepTakeover(StepTakeover { change, step });
-    api.commit(request, body, false, |index| StepTaken {
-        change: id,
-        index: index.0,
-    })
-    .await
+    let request = api.buffer(request, "a list of accepted losses").await?;
+    // Earlier releases ignore the body.
+    let input = request.parse_optional_json("{\"accept\"}").unwrap_or_default();
+    service::force_takeover(&api, ChangeId(id), Call { input, request }).await
+}
+
+/// List what this cluster lacks without another one
+///
+/// Lists the inconsistencies with which this cluster would serve after a forced takeover, a reopening or the stop of its
+/// migrations. A forced takeover requires the name of each finding whose status is `loss`.
+#[utoipa::path(
+    get, path = "/v1/handover/peers/{cluster}/gaps", tag = "migrations", operation_id = "list_gaps",
+    params(("cluster" = String, Path, description = "The id of the other cluster.", example = "00000000000000a1")),
+    responses((status = 200, description = "The findings.", body = TakeoverDryRun), CatalogProblems),
+)]
+pub(crate) async fn gaps(api: Api, UrlPath(cluster): UrlPath<String>) -> Result<Json<TakeoverDryRun>, ApiError> {
+    let cluster = handover::parse_cluster(&cluster)?;
+    Ok(Json(service::gaps(&api.fresh_catalog().await?.1, cluster)))
 }

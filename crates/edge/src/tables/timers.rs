@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Code, PlanCheck, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
+use client::wire::{
+    Code, HoldResolved, PlanCheck, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict,
+};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
     Body, Consistency, Contract, FAILED_TIMERS, Feature, PlanApplication, ResolveTimers, Safeguards, TIMERS,
@@ -98,6 +100,58 @@ pub(crate) async fn cancel(
     request: Request,
 ) -> Result<Written<TimersResolved>, ApiError> {
     resolve(&api, application, TimerAction::Cancel, request).await
+}
+
+/// Resume held timers and calls
+///
+/// Ends the hold that a stopped migration or a reopening has caused. The response is `not_found` if there is none.
+/// Requires level 5.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/timers/held/resume", tag = "applications", operation_id = "resume_held_timers",
+    responses((status = 200, description = "The entry that resumed them.", body = HoldResolved), ResolveProblems),
+)]
+pub(crate) async fn resume_held(
+    api: Api,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Written<HoldResolved>, ApiError> {
+    resolve_hold(&api, application, TimerAction::ResumeHeld, request).await
+}
+
+/// Cancel held timers and calls
+///
+/// Deletes a batch of the held timers and calls, but none that a command has created since the hold began. Repeat the
+/// request until `done` is true. The response is `not_found` if there is no hold. Requires level 5.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/timers/held/cancel", tag = "applications", operation_id = "cancel_held_timers",
+    responses((status = 200, description = "The entry that deleted the batch.", body = HoldResolved), ResolveProblems),
+)]
+pub(crate) async fn cancel_held(
+    api: Api,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Written<HoldResolved>, ApiError> {
+    resolve_hold(&api, application, TimerAction::CancelHeld, request).await
+}
+
+async fn resolve_hold(
+    api: &Api,
+    application: String,
+    action: TimerAction,
+    request: Request,
+) -> Result<Written<HoldResolved>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
+    let body = Body::ResolveTimers(ResolveTimers {
+        application: application.clone(),
+        action,
+        keys: Vec::new(),
+    });
+    api.commit(request, body, false, |index| {
+        let mut resolved = HoldResolved::default();
+        (resolved.index, resolved.done) = (index.0, !api.cluster.catalog().holds_schedule(&application));
+        resolved
+    })
+    .await
 }
 
 async fn resolve(

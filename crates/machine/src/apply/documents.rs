@@ -73,11 +73,27 @@ impl Machine {
             // must replace the recomputation timer that `follow_expiry_rules` sets.
             self.follow_expiry_rules(index, world)?;
             self.set_configured_timers(index, world)?;
+            self.purge_dropped_replies(index, world)?;
         }
         if let Some(name) = self.catalog.upgrade(step.change).map(|it| it.application.clone()) {
             self.remove_idle_stores(&name, &*world.txn)?;
         }
         Ok(decision)
+    }
+
+    /// Purges the stored replies of the collections that the active configuration marks as permanently dropped.
+    fn purge_dropped_replies(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        let contract = catalog
+            .active_contract(APPLICATION)
+            .filter(|_| catalog.is_builtin_documents(APPLICATION));
+        let collections = contract.into_iter().flat_map(|it| Items::of(it.config.as_bytes()));
+        for collection in collections.filter(|it| json::member(json::value(it.value), "/dropped").is_some()) {
+            let name = json::text(collection.name).unwrap_or_default();
+            self.purge_replies(index, APPLICATION, Some(&String::from_utf8_lossy(&name)));
+        }
+        self.purge_keys(crate::limits::PURGE_ROWS_MAX, world.txn)?;
+        Ok(())
     }
 
     /// Sets or cancels the timers in the JSON member [`TIMERS`] of the active configuration. That member maps each key

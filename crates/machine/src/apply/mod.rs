@@ -103,6 +103,9 @@ impl Machine {
     /// Updates timers and expiry holds after anything that may have changed an active version or the level.
     pub(crate) fn after_switch(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
         self.follow_expiry_rules(index, world)?;
+        if !self.catalog.schedules.is_empty() {
+            self.hold_abandoned_schedules(world)?;
+        }
         self.retry_after_switch(world)
     }
 

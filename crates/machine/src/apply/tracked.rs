@@ -28,17 +28,17 @@ impl Machine {
         let output = self.apply_entry(index, payload, &mut tracked)?;
         let mut items = self.take_offset_changes();
         items.append(&mut tracker.item_changes()?);
-        self.tracking.items.record(index, items);
         let changes = tracker.into_changes(&self.catalog)?;
         // Without a journal, the other nodes do not run this function.
         if !catalog.journals.is_empty() {
-            self.record_changes(index, &changes, world.txn);
+            self.record_changes(index, &changes, &items, world.txn);
             self.observe_changes(index, &changes, world.txn)?;
             // `catalog` is shared, so any update has replaced it with a copy.
             if !Arc::ptr_eq(&catalog, &self.catalog) {
                 self.reconcile_journals(index, &*world.txn)?;
             }
         }
+        self.tracking.items.record(index, items);
         if self.catalog.journals.is_empty() && !self.tracking.items.is_requested() {
             self.tracking.items = Default::default();
         }

@@ -83,7 +83,15 @@ impl Machine {
             return Ok(refused("change_running", reason));
         }
         self.drop_indexes_and_feeds(name);
-        let mut left = limits::PURGE_ROWS_MAX;
+        self.end_hold_of(name, world)?;
+        let removal = self.catalog.removed.get(name).map(|removed| removed.index);
+        if self.catalog.purges.get(&(name.clone(), None)).map(|it| it.index) < removal {
+            self.purge_replies(index, name, None);
+        }
+        let mut left = limits::PURGE_ROWS_MAX - self.purge_keys(limits::PURGE_ROWS_MAX, world.txn)?;
+        if left == 0 {
+            return Ok(Decision::Done { index });
+        }
         // The provenance goes first, because it must not outlive the rows if the application is reinstalled.
         left -= self.delete_origins(name, left, world)?;
         if left == 0 {

@@ -148,6 +148,10 @@ impl Machine {
             catalog.retained_tables.retain(|_, retained| !retained.is_empty());
             // A later table with the same name is a different table, so the feed must not continue.
             self.close_feed(application, table);
+            if self.catalog.is_builtin_documents(application) {
+                self.purge_replies(index, application, Some(table));
+                self.purge_keys(limits::PURGE_ROWS_MAX, world.txn)?;
+            }
         }
         Ok(Decision::Done { index })
     }

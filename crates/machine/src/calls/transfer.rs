@@ -104,6 +104,29 @@ impl Machine {
         Ok(deleted)
     }
 
+    /// Deletes up to `count` of an application's calls whose sequence number is below `end`. Returns the number deleted.
+    pub(crate) fn delete_calls_before(
+        &mut self,
+        application: &str,
+        end: u64,
+        count: usize,
+        world: &mut World<'_>,
+    ) -> Result<usize, Stop> {
+        let (range, mut found) = (prefix_range(key_of(application, "")), Vec::new());
+        (world.txn).scan(CALL_TABLE, &range.start, Some(&range.end), false, &mut |key, row| {
+            let call = decode::<StoredCall>(key, &row.document);
+            if !call.as_ref().is_ok_and(|call| call.sequence >= end) {
+                found.push((String::from_utf8_lossy(&key[range.start.len()..]).into_owned(), call));
+            }
+            found.len() < count
+        })?;
+        let deleted = found.len();
+        for (key, call) in found {
+            self.replace_call(&key, Some(&call?), None, world)?;
+        }
+        Ok(deleted)
+    }
+
     /// Activates a row whose key is [`CLIENT_STATE_PREFIX`] and `key`. A row that cannot be decoded is dropped.
     pub(crate) fn adopt_call(&mut self, key: &[u8], value: &Bytes, world: &mut World<'_>) -> Result<(), Stop> {
         match key.split_first() {

@@ -120,6 +120,10 @@ impl Machine {
         let caller = request.caller.as_ref().map(|caller| caller.name.as_str());
         let outcome = match self.sessions.look_up(idempotency_key, caller, hash, self.position.time) {
             SessionLookup::New => run(self)?.into_stored(&self.catalog),
+            SessionLookup::Repeat(reply) if self.sessions.is_unowned(idempotency_key) => {
+                let outcome = self.catalog.purged_outcome(request, None).unwrap_or(reply.outcome);
+                return Ok(Reply { outcome, ..reply });
+            }
             SessionLookup::Repeat(reply) => return Ok(reply),
             SessionLookup::SequenceReused => {
                 let outcome = Outcome::Failed(Cause::sequence_reused(idempotency_key));
@@ -135,7 +139,8 @@ impl Machine {
             }
         };
         let reply = Reply { index, outcome };
-        self.sessions.remember(idempotency_key, hash, reply.clone());
+        let owner = self.catalog.reply_owner(request);
+        self.sessions.remember(idempotency_key, hash, reply.clone(), owner);
         Ok(reply)
     }
 

@@ -6,8 +6,8 @@
 
 use crate::state::machine::{Machine, Output, World};
 use crate::{
-    Body, Catalog, ClusterId, Decision, Fence, HandOver, HandoverStep, Index, Serving, Stop, Successors, TimeMs,
-    limits, refused,
+    Body, Catalog, ClusterId, Decision, Feature, Fence, HandOver, HandoverStep, Index, Serving, Stop, Successors,
+    TimeMs, limits, refused,
 };
 
 impl Catalog {
@@ -26,6 +26,7 @@ impl Catalog {
         match &self.cluster.service.serving {
             Serving::Here => false,
             Serving::HandedOver { .. } | Serving::Unresolved { .. } => body.is_client_request(),
+            Serving::Fenced { .. } if matches!(body.bare(), Body::TrimStreams(_)) => self.has(Feature::FencedTrims),
             Serving::Fenced { .. } | Serving::TakingOver { .. } => {
                 body.is_client_request() || body.changes_applications()
             }
@@ -114,12 +115,16 @@ impl Machine {
 
     /// Resumes serving after the other cluster has been lost. The other cluster's activity since the handover is
     /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired,
-    /// transactional producers are fenced, timers that became due in the meantime are deleted, and calls and new
-    /// request keys are paused.
+    /// transactional producers are fenced, and calls and new request keys are paused. Below level 5, the timers that
+    /// became due in the meantime are deleted.
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.pause_new_keys();
-        self.forget_timers_due(world)?;
+        if self.catalog.has(Feature::JournaledTimers) {
+            self.review_schedules(world)?;
+        } else {
+            self.forget_timers_due(world)?;
+        }
         self.fence_transactions(index, |_| true, world)?;
         let catalog = self.catalog_mut();
         catalog.continue_indexes_of_successor(index);
@@ -130,6 +135,26 @@ impl Machine {
         for (other, addresses) in others {
             catalog.update_relative(*other, index, |relative| relative.addresses.clone_from(addresses));
             super::end_from(catalog, *other, (index, time));
+        }
+        Ok(())
+    }
+
+    /// Releases the timers that were copied back with their rows, and holds the others. The host sets those of the
+    /// collections, which can run again.
+    fn review_schedules(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        for name in catalog
+            .applications
+            .keys()
+            .filter(|it| !catalog.is_builtin_documents(it))
+        {
+            let migrations = catalog.migrations().filter(|(.., it)| it.plan.application == *name);
+            let mut states = migrations.filter_map(|(id, ..)| catalog.replications.get(&id));
+            if catalog.has_complete_schedule(name) && !states.any(|it| it.is_scanning()) {
+                self.release_schedule(name, world)?;
+            } else {
+                self.hold_schedule(name, world)?;
+            }
         }
         Ok(())
     }

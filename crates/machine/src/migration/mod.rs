@@ -6,6 +6,7 @@
 mod check;
 pub(crate) mod cutover;
 mod events;
+mod gaps;
 pub mod journal;
 pub mod kafka_import;
 mod mapping;
@@ -39,6 +40,11 @@ fn begin(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigration) -> Cha
         application: plan.application.clone(),
         cluster: plan.cluster,
     };
+    // This cluster follows the source again, so the source may accept writes.
+    let is_independent = !catalog.cluster.service.predecessors.contains(&plan.cluster);
+    if plan.whole && is_independent && catalog.serves() && catalog.has(crate::Feature::JournaledTimers) {
+        catalog.lineage.relatives.remove(&plan.cluster);
+    }
     let migration = Migration {
         paused: false,
         source_error: String::new(),

@@ -3,4 +3,5 @@
 pub(crate) mod decision;
 pub(crate) mod excerpt;
 pub mod failure;
+pub(crate) mod owner;
 pub(crate) mod reply;

@@ -2,12 +2,14 @@
 
 pub mod model;
 mod pause;
+mod purges;
 mod store;
 mod transfer;
 
 use sha2::{Digest as _, Sha256};
 
 use self::model::{Record, load_record, numbers_of};
+use crate::outcome::owner::Owner;
 use crate::tables::model::json;
 use crate::{
     Caller, Catalog, Cause, DOCUMENTS, Decision, FailureCode, Index, Machine, Outcome, Reply, RequestView, Setting,
@@ -61,12 +63,17 @@ impl Machine {
         if let Some(outcome) = self.denied(request) {
             return Ok(Some(Reply { index, outcome }));
         }
-        if let Some(record) = self.find_key(id_of(request), txn)? {
-            return Ok(Some(if record.fingerprint == fingerprint(request) {
-                record.reply
-            } else {
-                failed(Cause::KeyReused)
-            }));
+        if let Some((number, mut record)) = self.find_numbered_key(id_of(request), txn)? {
+            // A purged key gets the error that names the purge, whatever its request is.
+            if record.fingerprint != fingerprint(request) && record.owner != Some(Owner::PURGED) {
+                return Ok(Some(failed(Cause::KeyReused)));
+            }
+            if record.owner.is_none()
+                && let Some(outcome) = self.catalog.purged_outcome(request, Some(number))
+            {
+                record.reply.outcome = outcome;
+            }
+            return Ok(Some(record.reply));
         }
         self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
         let obstacle = self.key_obstacle(Some(request.application));
@@ -94,10 +101,14 @@ impl Machine {
 
     /// Returns the newest active record of a key.
     pub(crate) fn find_key(&self, id: u128, state: &dyn StateRead) -> Result<Option<Record>, StateError> {
+        Ok(self.find_numbered_key(id, state)?.map(|(_, record)| record))
+    }
+
+    fn find_numbered_key(&self, id: u128, state: &dyn StateRead) -> Result<Option<(u64, Record)>, StateError> {
         for number in numbers_of(state, id)?.into_iter().rev() {
             let record = load_record(state, number)?;
             if self.request_keys.is_active(&record, self.time()) {
-                return Ok(Some(record));
+                return Ok(Some((number, self.catalog.without_purged_reply(number, record))));
             }
         }
         Ok(None)
@@ -134,13 +145,16 @@ impl Machine {
             expires: self.catalog.key_expiry(self.time()),
             reply: reply.clone(),
             copied_by: None,
+            owner: self.catalog.reply_owner(request),
         };
         self.add_key(&record, txn)
     }
 
-    /// Applies a tick, which deletes a batch of expired keys.
+    /// Applies a tick, which deletes a batch of expired keys and of purged replies.
     pub(crate) fn expire_keys(&mut self, index: Index, txn: &mut dyn StateTxn) -> Result<Decision, StateError> {
         self.delete_expired_keys(DELETIONS_PER_TICK, txn)?;
+        self.forget_purges();
+        self.purge_keys(DELETIONS_PER_TICK, txn)?;
         Ok(Decision::Done { index })
     }
 }

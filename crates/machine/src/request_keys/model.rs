@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::log::codec::Codec;
+use crate::log::codec::{Codec, Error, Reader};
+use crate::outcome::owner::Owner;
 use crate::state::system::{ReservedTable, decode};
-use crate::{ChangeId, ClusterId, Reply, StateError, StateRead, TableId, TimeMs, record};
+use crate::{ChangeId, ClusterId, Index, Reply, StateError, StateRead, TableId, TimeMs, record};
 
 pub(super) const TABLE: TableId = ReservedTable::RequestKeys.id();
 pub(super) const SUMMARY_KEY: &[u8] = &[0];
@@ -14,6 +15,8 @@ pub(super) const RECORD: u8 = 1;
 const BY_ID: u8 = 2;
 /// The key prefix of the time index. A record's expiry time and number follow.
 pub(super) const BY_TIME: u8 = 3;
+/// The key prefix of the owner index. An application's hash, a collection's hash or zero, and a record's number follow.
+const BY_OWNER: u8 = 4;
 /// The accounted size of a key without its reply.
 const KEY_BYTES: u64 = 128;
 
@@ -33,16 +36,88 @@ pub(crate) struct Record {
     pub reply: Reply,
     /// The takeover that copied the record. The record is ignored unless that takeover has succeeded.
     pub copied_by: Option<ChangeId>,
+    /// `None` for a reply from before level 5. It is part of a [`StoredRecord`], but not of this type's encoding.
+    pub owner: Option<Owner>,
 }
-record!(Record {
-    id,
-    fingerprint,
-    expires,
-    reply,
-    copied_by
+
+impl Codec for Record {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.id.encode(out);
+        self.fingerprint.encode(out);
+        self.expires.encode(out);
+        self.reply.encode(out);
+        self.copied_by.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(Record {
+            id: Codec::decode(reader)?,
+            fingerprint: Codec::decode(reader)?,
+            expires: Codec::decode(reader)?,
+            reply: Codec::decode(reader)?,
+            copied_by: Codec::decode(reader)?,
+            owner: None,
+        })
+    }
+}
+
+/// The row of a record, which ends with its owner if it has one.
+pub(super) struct StoredRecord(pub Record);
+
+impl Codec for StoredRecord {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.0.encode(out);
+        self.0.owner.iter().for_each(|owner| owner.encode(out));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let record = Record::decode(reader)?;
+        let owner = (reader.left() > 0).then(|| Owner::decode(reader)).transpose()?;
+        Ok(StoredRecord(Record { owner, ..record }))
+    }
+}
+
+/// An application, or one of its collections.
+pub(crate) type PurgeScope = (String, Option<String>);
+
+/// The purge of the stored replies of an application or a collection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Purge {
+    pub index: Index,
+    /// The number of the first key that was stored after the purge.
+    pub keys_before: u64,
+    /// Whether all replies that name this owner have been replaced.
+    pub is_complete: bool,
+    /// The number of replies without an owner at the time of the purge.
+    pub unowned: u64,
+}
+record!(Purge {
+    index,
+    keys_before,
+    is_complete,
+    unowned
 });
 
 impl Record {
+    /// Returns the keys of the record's rows in the owner index.
+    pub(super) fn owner_keys(&self, number: u64) -> Vec<Vec<u8>> {
+        let Some(owner) = self.owner.as_ref().filter(|it| **it != Owner::PURGED) else {
+            return Vec::new();
+        };
+        let collections = owner
+            .collections
+            .iter()
+            .chain(owner.collections.is_empty().then_some(&0));
+        let key = |it: &u64| {
+            [
+                &[BY_OWNER],
+                &[owner.application, *it, number].map(u64::to_be_bytes).concat()[..],
+            ]
+            .concat()
+        };
+        collections.map(key).collect()
+    }
+
     /// Returns the size that counts toward the limit.
     pub fn bytes(&self) -> u64 {
         KEY_BYTES + self.reply.outcome.to_bytes().len() as u64
@@ -61,15 +136,35 @@ pub struct Summary {
     pub(super) has_rejected: bool,
     /// The successful takeovers that may have copied records.
     pub(super) takeovers: BTreeSet<ChangeId>,
+    /// The number of records that have an owner. It is encoded only if there are any, so never below level 5.
+    pub(super) owned: u64,
 }
-record!(Summary {
-    count,
-    bytes,
-    next_expiry,
-    next_number,
-    has_rejected,
-    takeovers
-});
+
+impl Codec for Summary {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.count.encode(out);
+        self.bytes.encode(out);
+        self.next_expiry.encode(out);
+        self.next_number.encode(out);
+        self.has_rejected.encode(out);
+        self.takeovers.encode(out);
+        if self.owned > 0 {
+            self.owned.encode(out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(Summary {
+            count: Codec::decode(reader)?,
+            bytes: Codec::decode(reader)?,
+            next_expiry: Codec::decode(reader)?,
+            next_number: Codec::decode(reader)?,
+            has_rejected: Codec::decode(reader)?,
+            takeovers: Codec::decode(reader)?,
+            owned: if reader.left() > 0 { Codec::decode(reader)? } else { 0 },
+        })
+    }
+}
 
 impl Summary {
     pub(crate) fn load(state: &dyn StateRead) -> Result<Summary, StateError> {
@@ -116,6 +211,14 @@ pub(super) fn id_key(id: u128) -> Vec<u8> {
     [&[BY_ID], &id.to_be_bytes()[..]].concat()
 }
 
+/// Returns the prefix of the index rows of an application, or of one collection.
+pub(super) fn owner_prefix(scope: &Owner) -> Vec<u8> {
+    let hashes = std::iter::once(&scope.application).chain(scope.collections.first());
+    std::iter::once(BY_OWNER)
+        .chain(hashes.flat_map(|it| it.to_be_bytes()))
+        .collect()
+}
+
 pub(super) fn time_key(expires: TimeMs, number: u64) -> Vec<u8> {
     [&[BY_TIME], &expires.0.to_be_bytes()[..], &number.to_be_bytes()].concat()
 }
@@ -140,5 +243,6 @@ pub(super) fn numbers_of(state: &dyn StateRead, id: u128) -> Result<Vec<u64>, St
 
 pub(super) fn load_record(state: &dyn StateRead, number: u64) -> Result<Record, StateError> {
     load(state, &record_key(number))?
+        .map(|StoredRecord(record)| record)
         .ok_or_else(|| StateError::Damaged(format!("idempotency key {number} is indexed, but missing")))
 }

@@ -1,8 +1,8 @@
 //! Adds and deletes records together with their index rows.
 
 use super::model::{
-    BY_TIME, Record, SUMMARY_KEY, Summary, TABLE, id_key, load_record, number_in, numbers_of, record_key, time_in,
-    time_key,
+    BY_TIME, Record, SUMMARY_KEY, StoredRecord, Summary, TABLE, id_key, load_record, number_in, numbers_of, record_key,
+    time_in, time_key,
 };
 use crate::log::codec::Codec;
 use crate::state::digested_rows::replace_row;
@@ -29,6 +29,7 @@ impl Machine {
         numbers.push(number);
         summary.next_number += 1;
         summary.count += 1;
+        summary.owned += u64::from(record.owner.is_some());
         summary.has_rejected = false;
         summary.bytes += record.bytes();
         summary.next_expiry = Some(
@@ -36,7 +37,10 @@ impl Machine {
                 .next_expiry
                 .map_or(record.expires, |next| next.min(record.expires)),
         );
-        self.put_key_row(&record_key(number), Some(record.to_bytes()), txn)?;
+        self.put_key_row(&record_key(number), Some(StoredRecord(record.clone()).to_bytes()), txn)?;
+        for key in record.owner_keys(number) {
+            self.put_key_row(&key, Some(Vec::new()), txn)?;
+        }
         self.put_key_row(&id_key(record.id), Some(numbers.to_bytes()), txn)?;
         self.put_key_row(&time_key(record.expires, number), Some(Vec::new()), txn)?;
         self.save_key_summary(txn)
@@ -48,7 +52,10 @@ impl Machine {
         numbers.retain(|other| *other != number);
         summary.count = summary.count.saturating_sub(1);
         summary.bytes = summary.bytes.saturating_sub(record.bytes());
-        self.put_key_row(&record_key(number), None, txn)?;
+        summary.owned = summary.owned.saturating_sub(record.owner.is_some().into());
+        for key in record.owner_keys(number).into_iter().chain([record_key(number)]) {
+            self.put_key_row(&key, None, txn)?;
+        }
         self.put_key_row(
             &id_key(record.id),
             (!numbers.is_empty()).then(|| numbers.to_bytes()),

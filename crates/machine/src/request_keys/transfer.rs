@@ -1,6 +1,6 @@
 //! Copies the keys in a takeover. Records are numbered and never change, so a number is a sufficient cursor.
 
-use super::model::{Cursor, RECORD, Record, TABLE, load_record, number_in, numbers_of, record_key};
+use super::model::{Cursor, RECORD, Record, StoredRecord, TABLE, load_record, number_in, numbers_of, record_key};
 use crate::state::system::decode;
 use crate::{ChangeId, ClusterId, Machine, StateError, StateRead, StateTxn};
 
@@ -27,7 +27,8 @@ impl Machine {
             &mut |key, row| {
                 let fits = admits(row.document.len());
                 if fits {
-                    records.push(decode::<Record>(key, &row.document));
+                    let stored = decode::<StoredRecord>(key, &row.document);
+                    records.push(stored.map(|it| self.catalog.without_purged_reply(number_in(key), it.0)));
                 } else {
                     next_number = number_in(key);
                 }

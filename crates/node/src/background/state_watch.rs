@@ -58,6 +58,11 @@ impl StateWatch {
         !counter.is_closed()
     }
 
+    /// Wakes the tasks that wait for a change, although the state is the same.
+    pub fn wake_tasks(&self) {
+        self.state.changed.set(self.state.changed.get().next());
+    }
+
     /// Waits until `is_met` holds, for at most `limit`. It is checked again whenever the state changes.
     pub async fn until(&self, limit: Duration, is_met: impl FnMut() -> bool) {
         let met = self.state.changed.until(is_met);

@@ -69,7 +69,7 @@ impl AppliedSummary {
             marked: None,
             timer_next: machine.timer_next(),
             rejects_keys: machine.rejects_keys(),
-            key_expiry: machine.request_keys().next_expiry,
+            key_expiry: machine.next_key_deletion(),
             parked: None,
             failed_at: None,
         }

@@ -199,7 +199,11 @@ pub(crate) async fn drop_one(
     context: RequestContext,
 ) -> Result<Response, ApiError> {
     check_name(&name)?;
-    let changed = service::drop_collection(&api, &context, &name, parameters.for_good).await?;
+    let mut changed = service::drop_collection(&api, &context, &name, parameters.for_good).await?;
+    if parameters.for_good {
+        let warning = crate::apps::removal::replies_warning(&api.cluster.catalog(), APPLICATION, Some(&name));
+        changed.warnings.extend(warning);
+    }
     Ok(render(name, changed))
 }
 

@@ -47,6 +47,7 @@ pub(crate) async fn show(api: Api) -> Result<Json<LineageRecord>, ApiError> {
     record.enabled = catalog.has(Feature::VerifiedMigrations);
     record.index_offset = lineage.index_offset;
     record.restored_from = lineage.restored_from.iter().map(|it| it.name()).collect();
+    record.held_applications = catalog.held_schedules().map(str::to_owned).collect();
     record.awaited = catalog.cluster.service.others().keys().map(|it| it.name()).collect();
     record.related = catalog.related_clusters().into_iter().map(related).collect();
     record.revert = lineage.revert.as_ref().map(|revert| revert_record(&catalog, revert));

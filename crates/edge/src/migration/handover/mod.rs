@@ -76,7 +76,7 @@ pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
     Ok(([(SUCCESSORS_HEADER, successors(&catalog))], origin, Json(record)).into_response())
 }
 
-fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {
+pub(super) fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {
     let invalid = |_| ApiError::malformed(format!("{id:?} is not a valid cluster id; the request had no effect"));
     u64::from_str_radix(id, 16).map(ClusterId).map_err(invalid)
 }
@@ -253,7 +253,16 @@ pub(crate) async fn client_state(
     let behind =
         cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
     api.read_barrier(Consistency::Linearizable).await?;
-    Ok(api.cluster.client_state(behind).await?.to_bytes())
+    let needs_fence = machine::migration::model::precopy::follows_fence(&behind);
+    let page = api.cluster.client_state(behind).await?;
+    // The page could otherwise have replies to commands whose rows the target lacks.
+    if needs_fence && api.cluster.catalog().serves() {
+        return Err(ApiError::new(
+            Code::ChangeRefused,
+            "the fence has been lifted, and this cluster serves again",
+        ));
+    }
+    Ok(page.to_bytes())
 }
 
 /// Read the revoked certificates for a takeover

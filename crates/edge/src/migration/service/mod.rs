@@ -2,6 +2,7 @@
 
 mod dropped;
 mod engine;
+mod force;
 mod import;
 pub(super) mod mapping;
 mod migrations;
@@ -10,6 +11,7 @@ mod sync_schema;
 mod tables;
 mod takeover;
 
+pub(super) use self::force::{force_takeover, gaps};
 pub(super) use self::import::send_rows;
 pub(super) use self::migrations::plan_migration;
 pub(super) use self::takeover::{dry_run_takeover, plan_takeover};

@@ -82,7 +82,7 @@ async fn assess(api: &Api, input: TakeoverRequest) -> Result<Assessed, ApiError>
     })
 }
 
-fn record(finding: Finding) -> TakeoverFinding {
+pub(super) fn record(finding: Finding) -> TakeoverFinding {
     let mut record = TakeoverFinding::default();
     record.code = finding.code.to_owned();
     record.status = match finding.status {

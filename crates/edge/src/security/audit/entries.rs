@@ -41,6 +41,7 @@ const AUTHORITIES_RECORDED_BYTES_MAX: usize = 4 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     CancelCalls,
+    CancelHeldTimers,
     CancelTimers,
     ChangeCollections,
     ChangeMembers,
@@ -58,6 +59,7 @@ pub(crate) enum Operation {
     ReleaseLevel,
     RemoveApplication,
     ResumeCalls,
+    ResumeHeldTimers,
     RetryCalls,
     RetryTimers,
     SetAccess,
@@ -108,6 +110,8 @@ impl Operation {
             }),
             // These entries are deliberately invalid, so that apply always rejects them.
             Operation::CancelTimers => no_timers(application, TimerAction::Cancel),
+            Operation::CancelHeldTimers => no_timers(application, TimerAction::CancelHeld),
+            Operation::ResumeHeldTimers => no_timers(application, TimerAction::ResumeHeld),
             Operation::RetryTimers => no_timers(application, TimerAction::Retry),
             Operation::CancelCalls => no_calls(application, calls::Action::Cancel),
             Operation::RetryCalls => no_calls(application, calls::Action::Retry),

@@ -34,6 +34,7 @@ mod migration_fixtures;
 mod migrations;
 mod moves;
 mod preview;
+mod purged_replies;
 mod random;
 mod rehearsal;
 mod remainders;

@@ -14,7 +14,7 @@ pub(super) fn keyed(key: &str, payload: &str) -> Request {
     }
 }
 
-fn send(run: &mut Run, request: Request) -> Reply {
+pub(super) fn send(run: &mut Run, request: Request) -> Reply {
     match run.entry(Body::RequestsBy(RequestsBy(vec![request]))) {
         Ok(Output::Replies(mut replies)) => replies.remove(0),
         other => panic!("no reply: {other:?}"),

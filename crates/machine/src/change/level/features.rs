@@ -192,6 +192,14 @@ features! {
     VariantFields 5 "a write can lose a field that its version declares only for another variant of a tagged union";
     /// An imported row preserves the undeclared fields of the row that it replaces, as a command's write does.
     ImportedFields 5 "an import discards the fields that only another version declares from the rows that it replaces";
+    /// Each stored reply names its application and collections, so that a purge can delete it.
+    ReplyOwners 5
+        "after a purge, a repeated idempotency key or sequence number returns the purged reply, and its command is lost";
+    /// The journal has the changes of timers and calls, whose copies are held if a migration ends without a cutover.
+    JournaledTimers 5
+        "a stopped migration lacks the source's timers and calls, and a reopened cluster has those from its cutover";
+    /// A fenced cluster does not trim its streams, because the cluster that takes over would miss that.
+    FencedTrims 5 "events that are trimmed during a cutover can return";
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use self::version::with_version;
 use crate::command::buffer::RowBuffer;
 use crate::outcome::failure::Oversize;
 use crate::tables::model::indexes::bounds::prefix_range;
-use crate::tables::model::timers::{TIMER_TABLE, Timer, due_key, failure_key, key_of, parts, row_of};
+use crate::tables::model::timers::{TIMER_TABLE, Timer, due_key, exemption_key, failure_key, key_of, parts, row_of};
 use crate::{Cause, Feature, Misuse, Pair, Row, Shape, TIMERS, TimeMs, limits};
 
 pub(crate) use version::{highest_version, prepend_member};
@@ -82,6 +82,13 @@ impl Timers {
             let shape = Shape(0);
             Some(Row { shape, document })
         };
+        if buffer.tables.catalog.holds_schedule(owner) {
+            buffer.insert(
+                TIMER_TABLE,
+                &exemption_key(owner, key),
+                at.and_then(|_| row(Bytes::new())),
+            );
+        }
         match at {
             Some((at, document)) => {
                 // A timer set in the past must not run before timers that are already waiting.

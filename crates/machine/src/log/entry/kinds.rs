@@ -314,6 +314,11 @@ impl Body {
         let newer = match self.bare() {
             Body::ChangeSetting(request) => request.setting.needs(),
             Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
+            Body::ResolveTimers(ResolveTimers {
+                action: crate::TimerAction::ResumeHeld | crate::TimerAction::CancelHeld,
+                ..
+            })
+            | Body::StepLineage(LineageStep::Watch { .. }) => Some(Feature::JournaledTimers),
             Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
             Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),
             Body::ChangeAccess(ChangeAccess::AddAcl { .. } | ChangeAccess::RemoveAcl { .. }) => Some(Feature::Acls),

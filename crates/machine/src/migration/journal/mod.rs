@@ -16,6 +16,8 @@ use crate::log::codec::Codec;
 use crate::migration::model::journal::{
     ControlJournal, JournalReader, JournalRecord, JournalStep, RowImage, RowRemainders, TrackedChange, journal_of,
 };
+use crate::migration::model::precopy::ItemChange;
+use crate::migration::takeover::precopy::items;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::Remainder;
@@ -104,6 +106,27 @@ fn records_of(
     deletion.into_iter().chain([record]).map(|record| (&change.key, record))
 }
 
+/// Returns the record of a change to a timer or a call. Only a reader that requests [`crate::TIMERS`] receives it.
+fn record_of_item(index: Index, item: &ItemChange) -> JournalRecord {
+    JournalRecord {
+        index,
+        table: TIMER_TABLE,
+        before: None,
+        after: item.after.clone().map(image_of_item),
+        is_last: false,
+        remainders: Default::default(),
+        has_expired: None,
+    }
+}
+
+fn image_of_item(document: Bytes) -> RowImage {
+    RowImage {
+        shape: crate::Shape(0),
+        document,
+        expires_at: None,
+    }
+}
+
 /// Starts to record changes for `predecessor`, which has just handed over, so that the takeover can be reverted.
 pub(crate) fn record_for_revert(catalog: &mut Catalog, predecessor: ClusterId, index: Index) {
     let migrations = catalog.migrations_from(predecessor);
@@ -161,7 +184,13 @@ impl Machine {
     }
 
     /// Adds the changes of the entry at `index` to the table digests and the journals.
-    pub(crate) fn record_changes(&mut self, index: Index, changes: &[TrackedChange], txn: &mut dyn StateTxn) {
+    pub(crate) fn record_changes(
+        &mut self,
+        index: Index,
+        changes: &[TrackedChange],
+        items: &[ItemChange],
+        txn: &mut dyn StateTxn,
+    ) {
         debug_assert!(
             changes.is_sorted_by(|one, next| (one.table, &one.key) < (next.table, &next.key)),
             "an entry has one change per row, ordered by table and key"
@@ -171,6 +200,13 @@ impl Machine {
             if let Some(application) = self.update_digest(table) {
                 by_application.entry(application).or_default().extend(table);
             }
+        }
+        let items = items.iter().filter(|_| self.catalog.has(Feature::JournaledTimers));
+        let items: Vec<_> = items
+            .filter_map(|it| Some((items::application_of(&it.key)?, it)))
+            .collect();
+        for (application, _) in &items {
+            by_application.entry((*application).to_owned()).or_default();
         }
         for (application, changes) in by_application {
             let readers = self.catalog.journals.get(&application).map(|journal| &journal.readers);
@@ -182,7 +218,10 @@ impl Machine {
             let records = changes
                 .iter()
                 .flat_map(|change| records_of(index, change, needs_before));
-            let mut records = records.peekable();
+            let own = items.iter().filter(|(owner, _)| *owner == application);
+            let mut records = records
+                .chain(own.map(|(_, item)| (&item.key, record_of_item(index, item))))
+                .peekable();
             while let Some((key, mut record)) = records.next() {
                 record.is_last = records.peek().is_none();
                 if record.after.is_none() && self.catalog.has(Feature::Remainders) {

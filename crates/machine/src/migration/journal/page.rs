@@ -13,16 +13,16 @@ use crate::command::tables::Tables;
 use crate::command::write_path::WritePath;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
-    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowRemainders,
-    RowsDigest, SourceChange, SourcePage, SourceRow, SourceTable, journal_of,
+    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RequestedTable, RowImage,
+    RowRemainders, RowsDigest, SourceChange, SourcePage, SourceRow, SourceTable, journal_of,
 };
 use crate::state::machine::Machine;
 use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::{TOTALS, Totals};
 use crate::tables::model::timers::holds::Scope;
 use crate::{
-    Applications, Catalog, Event, Index, Misuse, Offset, ReadError, Row, Shape, StateError, StateRead, TableId, TimeMs,
-    limits,
+    Applications, Catalog, Event, Feature, Index, Misuse, Offset, ReadError, Row, Shape, StateError, StateRead, TIMERS,
+    TableId, TimeMs, limits,
 };
 
 /// An upper bound for the encoded size of a row or a change, excluding its key and documents.
@@ -152,8 +152,16 @@ impl Machine {
                 .map_or(limits::SCAN_ROWS_MAX, |rows| rows.min(limits::SCAN_ROWS_MAX)),
             bytes: limits::SOURCE_PAGE_BYTES,
         };
-        let mut scans = request.tables.iter().filter(|table| table.scan_after.is_some()).count();
+        let mut scans = request
+            .tables
+            .iter()
+            .filter(|table| table.scan_after.is_some() && table.name != TIMERS)
+            .count();
         for (position, wanted) in request.tables.iter().enumerate() {
+            if wanted.name == TIMERS && self.catalog.has(Feature::JournaledTimers) {
+                self.read_schedule(wanted, position, state, pending)?;
+                continue;
+            }
             let found = tables.id(&wanted.name).zip(tables.version.manifest.table(&wanted.name));
             let Some((id, spec)) = found else {
                 pending.page.tables.push(None);
@@ -196,6 +204,47 @@ impl Machine {
                 scanned,
             });
         }
+        Ok(())
+    }
+
+    /// Adds the application's timers and calls to a page, as if they were the rows of a table.
+    fn read_schedule(
+        &self,
+        wanted: &RequestedTable,
+        position: usize,
+        state: &dyn StateRead,
+        pending: &mut PendingPage,
+    ) -> Result<(), StateError> {
+        let (mut scanned, mut bytes, mut is_scanned) = (Vec::new(), 0, false);
+        let after = wanted
+            .scan_after
+            .as_ref()
+            .filter(|key| key.len() <= 2 * limits::KEY_BYTES_MAX);
+        if let (Some(after), PageStatus::Continuous) = (after, pending.page.status) {
+            let applications = [pending.application.clone()].into();
+            is_scanned = self.scan_schedules(state, &applications, after, &mut |key, value| {
+                bytes += key.len() + value.len() + ROW_OVERHEAD_BYTES;
+                let image = super::image_of_item(Bytes::copy_from_slice(value));
+                scanned.push((Bytes::copy_from_slice(key), image, RowRemainders::new()));
+                bytes < limits::SOURCE_PAGE_BYTES / 4
+            })?;
+        }
+        pending.page.tables.push(Some(SourceTable {
+            since: Index(0),
+            shape: Shape(0),
+            digest: None,
+            digest_at_switch: None,
+            rows: Vec::new(),
+            is_scanned,
+        }));
+        pending.tables.push(PageTable {
+            id: crate::tables::model::timers::TIMER_TABLE,
+            position,
+            name: wanted.name.clone(),
+            shape: Shape(0),
+            active: Shape(0),
+            scanned,
+        });
         Ok(())
     }
 }

@@ -58,6 +58,12 @@ impl Finding {
     /// The code of rows that have no key in the destination's layout, and that it retains as remainders.
     pub const RETAINED_ROWS: &'static str = "retained_rows";
 
+    /// Returns whether an operator accepts this finding by passing `accepted`.
+    #[must_use]
+    pub fn is_covered_by(&self, accepted: &str) -> bool {
+        !self.name.is_empty() && covers(accepted, &self.name)
+    }
+
     /// Creates a finding without a count.
     #[must_use]
     pub fn new(code: &'static str, status: FindingStatus, name: impl Into<String>, message: String) -> Finding {
@@ -98,4 +104,11 @@ pub fn refusal(findings: &[Finding]) -> Option<String> {
         parts.push(format!("to switch anyway, accept each loss by name: --exclude {names}"));
     }
     Some(parts.join("; "))
+}
+
+/// Returns whether `excluded` is `name`, which has the form `APP[.TABLE[:ROWS]]`, or names its table or application.
+#[must_use]
+pub fn covers(excluded: &str, name: &str) -> bool {
+    let before = |separator| name.split(separator).next();
+    [Some(name), before(':'), before('.')].contains(&Some(excluded))
 }

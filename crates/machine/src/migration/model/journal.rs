@@ -337,6 +337,10 @@ record!(SourcePage {
 });
 
 impl SourcePage {
+    pub(crate) fn is_gap(&self) -> bool {
+        self.status == PageStatus::Gap
+    }
+
     /// Removes the fields of rows that a reader below level 4 cannot decode.
     pub fn omit_extensions(&mut self) {
         let changed = self

@@ -131,6 +131,8 @@ pub enum LineageStep {
     RecordCleanup { cluster: ClusterId, error: Option<String> },
     /// Stops monitoring a cluster, and stops expecting a takeover by it.
     Forget { cluster: ClusterId },
+    /// Starts to check whether the source of a stopped migration accepts writes, because it did not confirm the stop.
+    Watch { cluster: ClusterId, addresses: Vec<String> },
 }
 variants!(LineageStep {
     1 RequestRevert { change, hold_ms, excluded },
@@ -138,12 +140,14 @@ variants!(LineageStep {
     3 Finalize { change, force },
     4 RecordCleanup { cluster, error },
     5 Forget { cluster },
+    6 Watch { cluster, addresses },
 });
 
 impl LineageStep {
     /// Describes the request for the audit stream. Nodes compare this string, so it must never change.
     pub(crate) fn detail(&self) -> String {
         match self {
+            LineageStep::Watch { cluster, .. } => format!("watch {}", cluster.name()),
             LineageStep::RequestRevert { change, .. } => format!("revert {change}"),
             LineageStep::Finalize { change, force: false } => format!("finalize {change}"),
             LineageStep::Finalize { change, force: true } => format!("finalize {change} force"),

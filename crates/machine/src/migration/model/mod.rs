@@ -9,4 +9,5 @@ pub mod lineage;
 pub mod mapping;
 pub mod precopy;
 pub mod replication;
+pub mod schedules;
 pub mod topics;

@@ -20,6 +20,12 @@ const RECENT_BYTES_MAX: usize = 32 << 20;
 /// The number of entries for which a node records item changes after it has served a page.
 const REQUESTED_ENTRIES: u32 = 100_000;
 
+/// Returns whether a cursor for client state requests the part that is read while the source is fenced.
+#[must_use]
+pub fn follows_fence(cursor: &[u8]) -> bool {
+    cursor.first() == Some(&REST_REQUEST)
+}
+
 /// The target's record of a pre-copy. It outlasts its takeover until the leftover rows are deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Precopy {

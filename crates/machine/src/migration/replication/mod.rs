@@ -23,6 +23,7 @@ mod request;
 mod resumption;
 mod reverse;
 mod round_trip;
+mod schedules;
 mod sources;
 mod targets;
 mod unscanned;

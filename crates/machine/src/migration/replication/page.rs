@@ -52,6 +52,7 @@ impl Machine {
             combines_expiry: catalog.has(Feature::Remainders),
             listed: running.listed_tables(),
         };
+        self.begin_schedule_page(change, pass.plan, (request, page), world)?;
         self.trail.clear();
         let applied = self.advance(&mut pass, running, request, page, world);
         self.end_commands(world);
@@ -103,7 +104,9 @@ impl Machine {
         if !page.is_current || !self.list_unscanned(pass, world)? {
             return Ok(());
         }
-        for (position, (requested, table)) in request.tables.iter().zip(&page.tables).enumerate() {
+        let is_scanning_schedule = self.apply_schedule_scan(pass.plan, (request, page), world)?;
+        let tables = request.tables.iter().zip(&page.tables).take(pass.plan.tables.len());
+        for (position, (requested, table)) in tables.enumerate() {
             // The rows are useless if the page has restarted the scan.
             if requested.scan_after.is_some() && requested.scan_after == pass.state.sources[position].scan {
                 let (rows, is_last) = table
@@ -112,7 +115,7 @@ impl Machine {
                 self.apply_scan(pass, position, rows, is_last, world)?;
             }
         }
-        if pass.state.is_scanning() {
+        if pass.state.is_scanning() || is_scanning_schedule {
             return Ok(());
         }
         self.work_off_queue(pass, world)?;
@@ -181,7 +184,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<(), Fault> {
         let mut net = BTreeMap::new();
-        for change in changes {
+        for change in changes.iter().filter(|it| it.table < pass.plan.tables.len() as u64) {
             let row = net.entry((change.table as usize, &change.key));
             let (_, after, was_deleted) = row.or_insert((&change.before, &change.after, false));
             (*after, *was_deleted) = (&change.after, *was_deleted || change.after.is_none());
@@ -201,7 +204,8 @@ impl Machine {
             });
         let (commands, writes): (Vec<_>, Vec<_>) = updates.partition(|update| pass.has_command(update.position));
         self.apply_batch(pass, &writes, world)?;
-        self.apply_each(pass, &commands, world)
+        self.apply_each(pass, &commands, world)?;
+        Ok(self.apply_schedule_changes(pass.plan, changes, world)?)
     }
 
     pub(super) fn discard_chunks(&mut self, state: &mut Replication, txn: &mut dyn StateTxn) -> Result<(), StateError> {

@@ -65,7 +65,7 @@ impl Catalog {
         Some(PageRequest {
             reader: self.cluster.id,
             from,
-            tables: tables.collect(),
+            tables: tables.chain(running.schedule_request(change)).collect(),
             rows_max,
         })
     }
@@ -93,6 +93,7 @@ impl Catalog {
         page.status != PageStatus::Continuous
             || state.cursor != Some(page.next)
             || state.is_scanning()
+            || self.has_schedule_news(&running.migration.plan, page)
             || state.has_queue
             || is_auditing
             || (state.consistent_at.is_none() && has_digests)
@@ -326,7 +327,9 @@ impl Running<'_> {
                 Err(format!("the source trimmed changes before they were copied: {advice}"))
             }
             PageStatus::Gap => Ok(()),
-            PageStatus::Continuous if request.tables.len() != plan.tables.len() || !is_well_formed(request, page) => {
+            PageStatus::Continuous
+                if request.tables.len() < plan.tables.len() || !is_well_formed(plan, request, page) =>
+            {
                 Err("the source sent a malformed page".to_owned())
             }
             PageStatus::Continuous => self.check_tables(page),
@@ -348,7 +351,7 @@ impl Running<'_> {
                  moves: revert that change, or stop this migration and start a new one"
             ));
         }
-        for (position, table) in page.tables.iter().enumerate() {
+        for (position, table) in page.tables.iter().take(plan.tables.len()).enumerate() {
             let (spec, name) = (&plan.tables[position], &plan.tables[position].from);
             let is_lost = self.is_discontinuous(position, table.as_ref()) && !self.can_rescan(position);
             if is_lost || self.has_source_moved(position, page) {
@@ -371,11 +374,17 @@ impl Running<'_> {
 }
 
 /// Returns whether a page refers only to requested tables and valid keys, and is sorted.
-fn is_well_formed(request: &PageRequest, page: &SourcePage) -> bool {
-    let is_key = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
-    let is_scan = |(requested, table): (&RequestedTable, &Option<SourceTable>)| {
+fn is_well_formed(plan: &crate::PlanMigration, request: &PageRequest, page: &SourcePage) -> bool {
+    let is_key = |position: u64, key: &Bytes| {
+        if position < plan.tables.len() as u64 {
+            (1..=limits::KEY_BYTES_MAX).contains(&key.len())
+        } else {
+            super::schedules::is_item_of(&plan.application, key)
+        }
+    };
+    let is_scan = |((requested, table), position): ((&RequestedTable, &Option<SourceTable>), u64)| {
         let keys = || table.iter().flat_map(|table| &table.rows).map(|(key, _)| key);
-        keys().all(is_key)
+        keys().all(|key| is_key(position, key))
             && requested
                 .scan_after
                 .iter()
@@ -384,11 +393,11 @@ fn is_well_formed(request: &PageRequest, page: &SourcePage) -> bool {
     };
     let tables = request.tables.len();
     page.tables.len() == tables
-        && request.tables.iter().zip(&page.tables).all(is_scan)
+        && request.tables.iter().zip(&page.tables).zip(0..).all(is_scan)
         && page
             .changes
             .iter()
-            .all(|change| change.table < tables as u64 && is_key(&change.key))
+            .all(|change| change.table < tables as u64 && is_key(change.table, &change.key))
         && page
             .changes
             .iter()

@@ -31,6 +31,10 @@ use crate::{
 const SESSION: u8 = 1;
 /// The key of the row that lists the sessions whose pre-copy is current.
 const UNCHANGED_SESSIONS: &[u8] = &[SESSION];
+/// The byte after a session's id in the key of the owners of its replies. A target below level 5 ignores that row.
+const OWNERS: u8 = 0;
+/// The key of the row with the source's purges. It sorts after the sessions, and a target below level 5 ignores it.
+const PURGES: &[u8] = &[SESSION, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
 /// The size of a pre-copy's cursor, whose keys become the bounds of scans.
 const CURSOR_BYTES_MAX: usize = 8 << 10;
 /// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
@@ -148,7 +152,7 @@ impl Machine {
             });
         }
         let id = after
-            .get(1..)
+            .get(1..=size_of::<SessionId>())
             .and_then(|id| id.try_into().ok())
             .map(u64::from_be_bytes)
             .map(SessionId);
@@ -156,11 +160,16 @@ impl Machine {
             .sessions
             .iter_from(id.map_or(Bound::Unbounded, Bound::Excluded))
             .filter(|(_, it)| !it.is_unused_since(since));
-        changed.all(|(id, session)| {
-            page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || {
-                session.encode_for_transfer()
-            })
-        })
+        let has_all = changed.all(|(id, session)| {
+            let (key, owners) = ([&[SESSION], &id.0.to_be_bytes()[..]].concat(), session.reply_owners());
+            let is_added = page.add(key.clone(), || session.encode_for_transfer());
+            if is_added && !owners.is_empty() {
+                page.push([key, vec![OWNERS]].concat(), owners.to_bytes());
+            }
+            is_added
+        });
+        let purges = &self.catalog.purges;
+        has_all && (purges.is_empty() || after >= PURGES || page.add(PURGES.to_vec(), || purges.to_bytes()))
     }
 
     /// Returns a page of the state that every target receives.
@@ -318,6 +327,7 @@ impl Machine {
                     self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
                 }
                 _ if row.key == UNCHANGED_SESSIONS => self.adopt_session_copies(unchanged_sessions(row), world)?,
+                Some((&SESSION, rest)) if rest.len() > size_of::<SessionId>() => self.adopt_ownership(row),
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
@@ -384,6 +394,20 @@ impl Machine {
         }
     }
 
+    /// Imports the owners of a session's replies, or the source's purges.
+    fn adopt_ownership(&mut self, row: &ClientStateRow) {
+        match &row.key[..] {
+            _ if !self.catalog.has(Feature::ReplyOwners) => {}
+            PURGES => self.adopt_purges(std::collections::BTreeMap::from_bytes(&row.value).unwrap_or_default()),
+            [SESSION, id @ .., OWNERS] => {
+                if let (Ok(id), Ok(owners)) = (id.try_into().map(u64::from_be_bytes), Codec::from_bytes(&row.value)) {
+                    self.sessions.adopt_reply_owners(SessionId(id), owners);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Imports a consumer. A consumer that cannot be decoded is dropped, and loses its position. Below level 3, so is
     /// one that would exceed the consumer limit.
     fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
@@ -416,12 +440,16 @@ impl Page {
         if self.bytes >= limits::CLIENT_STATE_PAGE_BYTES {
             return false;
         }
-        let value = value();
+        self.push(key, value());
+        true
+    }
+
+    /// Adds a row that must be in the same page as the previous one.
+    fn push(&mut self, key: Vec<u8>, value: Vec<u8>) {
         self.bytes += key.len() + value.len() + 16;
         self.rows.push(ClientStateRow {
             key: key.into(),
             value: value.into(),
         });
-        true
     }
 }

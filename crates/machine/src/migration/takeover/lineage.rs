@@ -88,6 +88,13 @@ pub(crate) fn apply(catalog: &mut Catalog, at: (Index, TimeMs), step: LineageSte
             Ok(())
         }
         LineageStep::Forget { cluster } => forget(catalog, index, cluster),
+        LineageStep::Watch { cluster, mut addresses } => {
+            addresses.truncate(limits::MIGRATION_ADDRESSES_MAX);
+            if catalog.serves() && catalog.migrations_from(cluster).all(|(.., it)| !it.plan.whole) {
+                catalog.update_relative(cluster, index, |relative| relative.addresses = addresses);
+            }
+            Ok(())
+        }
     };
     result.map_or_else(|refusal| refusal, |()| Decision::Done { index })
 }

@@ -336,6 +336,9 @@ impl Machine {
                 self.release_precopy(world)?;
                 self.activate_keys(id, takeover.plan.cluster, world.txn)?;
             }
+            for (.., migration) in self.catalog.clone().migrations_from(takeover.plan.cluster) {
+                self.release_schedule(&migration.plan.application, world)?;
+            }
             self.open(id, takeover, forced, index);
         }
         Ok(())

@@ -121,6 +121,8 @@ const PARTS: &[Part] = &[
     field!(kafka_import),
     field!(random_secret),
     field!(key_pauses),
+    field!(purges),
+    field!(schedules),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -26,6 +26,17 @@ impl Catalog {
         self.contract(application, version)?.row_schemas.get(table)
     }
 
+    /// Returns whether an application's timers and calls wait for an operator.
+    #[must_use]
+    #[inline]
+    pub fn holds_schedule(&self, application: &str) -> bool {
+        let copy = self.schedules.get(application);
+        matches!(
+            copy,
+            Some(crate::migration::model::schedules::ScheduleCopy::Held { .. })
+        )
+    }
+
     /// Returns the contract of an application's active version, if it has one.
     pub(crate) fn active_contract(&self, application: &str) -> Option<&Contract> {
         self.contract(application, self.active_version(application)?.manifest.version)

@@ -106,6 +106,10 @@ pub struct Catalog {
     pub random_secret: Section<Option<crate::RandomSecret>>,
     /// The applications that reject new idempotency keys after a stopped migration.
     pub key_pauses: Section<BTreeMap<String, crate::request_keys::model::Pauses>>,
+    /// The purges whose stored replies are still being deleted, or that have left replies without an owner.
+    pub(crate) purges: Section<BTreeMap<crate::request_keys::model::PurgeScope, crate::request_keys::model::Purge>>,
+    /// The applications whose timers and calls are copied from another cluster, or are held.
+    pub(crate) schedules: Section<BTreeMap<String, crate::migration::model::schedules::ScheduleCopy>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

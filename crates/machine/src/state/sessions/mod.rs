@@ -1,5 +1,6 @@
 //! Sessions, which detect a retried request and return its original reply.
 
+mod owners;
 mod replies;
 mod request_hash;
 
@@ -8,9 +9,11 @@ use std::ops::Bound;
 
 use super::system::{self, SESSION_PREFIX};
 use crate::log::codec::{Codec, Error, Reader};
+use crate::outcome::owner::Owner;
 use crate::{IdempotencyKey, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
 use replies::Replies;
 
+pub(crate) use owners::ReplyOwners;
 pub(crate) use request_hash::RequestHash;
 
 /// The retained state of one client's requests.
@@ -28,18 +31,31 @@ pub(crate) struct Session {
     owner: Option<String>,
 }
 
-/// The owner is an optional trailing field, so sessions without one have the same encoding in every format.
-impl Codec for Session {
-    fn encode(&self, out: &mut Vec<u8>) {
+impl Session {
+    /// Encodes the session with the given owners of its replies.
+    fn encode_with(&self, reply_owners: &ReplyOwners, out: &mut Vec<u8>) {
         self.used.encode(out);
         self.floor.encode(out);
         self.highest.encode(out);
         self.bytes.encode(out);
         self.replies.encode(out);
-        if let Some(owner) = &self.owner {
-            owner.encode(out);
+        if self.owner.is_some() || !reply_owners.is_empty() {
+            self.owner.clone().unwrap_or_default().encode(out);
+        }
+        if !reply_owners.is_empty() {
+            self.owner.is_some().encode(out);
+            reply_owners.encode(out);
         }
     }
+}
+
+/// The owners of the session and of its replies are optional trailing fields, so a session without them has the same
+/// encoding in every format.
+impl Codec for Session {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_with(&self.reply_owners(), out);
+    }
+
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let mut session = Session {
             used: Codec::decode(reader)?,
@@ -51,6 +67,11 @@ impl Codec for Session {
         };
         if reader.left() > 0 {
             session.owner = Some(Codec::decode(reader)?);
+        }
+        if reader.left() > 0 {
+            let (has_owner, reply_owners): (bool, _) = Codec::decode(reader)?;
+            session.owner = session.owner.filter(|_| has_owner);
+            session.set_reply_owners(reply_owners);
         }
         Ok(session)
     }
@@ -148,7 +169,13 @@ impl Sessions {
 
     /// Caches the reply to a request that was [`SessionLookup::New`]. Discards the replies that the client has
     /// confirmed receiving, and those that exceed the limits.
-    pub(crate) fn remember(&mut self, idempotency_key: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
+    pub(crate) fn remember(
+        &mut self,
+        idempotency_key: &IdempotencyKey,
+        request: Option<RequestHash>,
+        reply: Reply,
+        owner: Option<Owner>,
+    ) {
         debug_assert!(
             self.has(idempotency_key.session),
             "a session stays open while its request runs"
@@ -167,7 +194,7 @@ impl Sessions {
         let before = session.bytes;
         session.highest = session.highest.max(idempotency_key.sequence);
         session.bytes += reply_bytes(&reply, request.is_some());
-        session.replies.insert(idempotency_key.sequence, reply, request);
+        session.replies.insert(idempotency_key.sequence, reply, request, owner);
         let window = Sequence(session.highest.0.saturating_sub(limits::SESSION_WINDOW - 1));
         // A client cannot confirm receiving replies for sequence numbers beyond its current request.
         let settled = idempotency_key.settled.min(idempotency_key.sequence);
@@ -300,15 +327,18 @@ impl Session {
         );
     }
 
-    /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large.
+    /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large. The
+    /// owners of the replies are sent separately, because a released target could not decode them.
     pub(crate) fn encode_for_transfer(&self) -> Vec<u8> {
-        let mut bytes = self.to_bytes();
+        let mut bytes = Vec::new();
+        self.encode_with(&ReplyOwners::new(), &mut bytes);
         let (mut session, mut max) = (self.clone(), self.bytes);
         while bytes.len() as u64 > limits::CLIENT_STATE_REPLY_BYTES_MAX {
             // A reply's accounted size may be less than its encoded size, so halve the limit until the encoding fits.
             max /= 2;
             session.shrink(session.floor, max);
-            bytes = session.to_bytes();
+            bytes.clear();
+            session.encode_with(&ReplyOwners::new(), &mut bytes);
         }
         bytes
     }
@@ -378,7 +408,7 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let hash = |payload: &[u8]| Some(RequestHash::of("ledger", "open", payload));
-        sessions.remember(&idempotency_key(1, 1), hash(b"one"), reply(1));
+        sessions.remember(&idempotency_key(1, 1), hash(b"one"), reply(1), None);
         let known = |sessions: &mut Sessions, hash| sessions.look_up(&idempotency_key(1, 1), None, hash, TimeMs(1));
         assert_eq!(known(&mut sessions, hash(b"one")), SessionLookup::Repeat(reply(1)));
         assert_eq!(known(&mut sessions, hash(b"two")), SessionLookup::SequenceReused);
@@ -388,7 +418,7 @@ mod tests {
             "the behavior below level 2"
         );
         // A reply from before the level was raised has no hash, so reuse cannot be detected.
-        sessions.remember(&idempotency_key(2, 1), None, reply(2));
+        sessions.remember(&idempotency_key(2, 1), None, reply(2), None);
         assert_eq!(
             sessions.look_up(&idempotency_key(2, 1), None, hash(b"two"), TimeMs(1)),
             SessionLookup::Repeat(reply(2))
@@ -403,7 +433,7 @@ mod tests {
             look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(1)),
             SessionLookup::New
         );
-        sessions.remember(&idempotency_key(2, 1), None, reply(20));
+        sessions.remember(&idempotency_key(2, 1), None, reply(20), None);
         assert_eq!(
             look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(2)),
             SessionLookup::Repeat(reply(20))
@@ -420,9 +450,9 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         for sequence in 1..=3 {
-            sessions.remember(&idempotency_key(sequence, 1), None, reply(sequence));
+            sessions.remember(&idempotency_key(sequence, 1), None, reply(sequence), None);
         }
-        sessions.remember(&idempotency_key(4, 3), None, reply(4));
+        sessions.remember(&idempotency_key(4, 3), None, reply(4), None);
         assert_eq!(
             look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(1)),
             SessionLookup::Expired
@@ -431,7 +461,7 @@ mod tests {
             look_up(&mut sessions, &idempotency_key(3, 1), TimeMs(1)),
             SessionLookup::Repeat(reply(3))
         );
-        sessions.remember(&idempotency_key(4 + limits::SESSION_WINDOW, 1), None, reply(9));
+        sessions.remember(&idempotency_key(4 + limits::SESSION_WINDOW, 1), None, reply(9), None);
         assert_eq!(
             look_up(&mut sessions, &idempotency_key(4, 1), TimeMs(1)),
             SessionLookup::Expired
@@ -462,7 +492,7 @@ mod tests {
     fn settled_is_capped_at_own_sequence() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
-        sessions.remember(&idempotency_key(1, 900), None, reply(1));
+        sessions.remember(&idempotency_key(1, 900), None, reply(1), None);
         assert_eq!(
             look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(1)),
             SessionLookup::Repeat(reply(1))
@@ -479,7 +509,7 @@ mod tests {
                 index: Index(sequence),
                 outcome: Outcome::Applied(large.clone()),
             };
-            sessions.remember(&idempotency_key(sequence, 1), None, reply);
+            sessions.remember(&idempotency_key(sequence, 1), None, reply, None);
         }
         assert_eq!(
             look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(1)),
@@ -514,7 +544,7 @@ mod tests {
             };
             let outcome = Outcome::Applied(large.clone());
             let index = Index(id);
-            sessions.remember(&idempotency_key, None, Reply { index, outcome });
+            sessions.remember(&idempotency_key, None, Reply { index, outcome }, None);
             assert!(sessions.bytes <= limits::SESSIONS_REPLY_BYTES_MAX);
             assert_eq!(sessions.count() as u64, id.min(fit), "{id}");
         }

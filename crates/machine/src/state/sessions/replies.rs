@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::RequestHash;
 use crate::log::codec::{Codec, Error, Reader, put_varint};
+use crate::outcome::owner::Owner;
 use crate::{Reply, Sequence};
 
 /// The buffer is shrunk only if its capacity exceeds this number of replies.
@@ -14,6 +15,8 @@ pub(crate) struct CachedReply {
     pub(crate) reply: Reply,
     /// The hash of the request, or `None` if the reply was produced at level 1.
     request: Option<RequestHash>,
+    /// `None` if the reply was produced below level 5. The session encodes it.
+    pub(super) owner: Option<Owner>,
 }
 
 impl CachedReply {
@@ -43,16 +46,32 @@ impl Replies {
     }
 
     #[inline]
-    pub(super) fn insert(&mut self, sequence: Sequence, reply: Reply, request: Option<RequestHash>) {
+    pub(super) fn insert(
+        &mut self,
+        sequence: Sequence,
+        reply: Reply,
+        request: Option<RequestHash>,
+        owner: Option<Owner>,
+    ) {
         let cached = CachedReply {
             sequence,
             reply,
             request,
+            owner,
         };
         match self.find(sequence) {
             Ok(at) => self.0[at] = cached,
             Err(at) => self.0.insert(at, cached),
         }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &CachedReply> {
+        self.0.iter()
+    }
+
+    /// Returns the replies. Their sequence numbers must not be changed.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut CachedReply> {
+        self.0.iter_mut()
     }
 
     /// Returns the reply with the lowest sequence number.
@@ -109,6 +128,7 @@ impl Codec for Replies {
                 sequence,
                 reply,
                 request: request.map(RequestHash),
+                owner: None,
             })
         });
         cached.collect::<Result<_, _>>().map(Replies)

@@ -47,16 +47,18 @@ pub(crate) fn scan_timers(
 impl Catalog {
     /// Returns the refusal of an operator's request if it would change the copies of timers or calls.
     pub(crate) fn refuse_precopied(&self, application: &str) -> Option<Decision> {
-        let reason = "nothing was changed, because a takeover is copying the application. Send the request to the source cluster";
+        let reason = "nothing was changed, because a migration is copying the application. Send the request to the source cluster";
         self.is_precopied(application).then(|| refused("step_refused", reason))
     }
 
-    /// Returns whether the application's timers and calls are copies that a takeover maintains.
+    /// Returns whether the application's timers and calls are copies that a migration or a takeover maintains.
     #[must_use]
     pub fn is_precopied(&self, application: &str) -> bool {
-        self.precopy
-            .as_ref()
-            .is_some_and(|it| it.cursor.applications.contains(application))
+        self.follows_schedule(application)
+            || self
+                .precopy
+                .as_ref()
+                .is_some_and(|it| it.cursor.applications.contains(application))
     }
 
     /// Returns whether running timers would only postpone copies, which costs writes and changes their order.

@@ -8,6 +8,7 @@
 mod copies;
 mod expiries;
 mod failed;
+mod held;
 mod holds;
 mod postponed;
 mod queue;

@@ -52,7 +52,9 @@ impl Machine {
         let catalog = &self.catalog;
         let is_removed =
             catalog.applications.contains_key(application) && catalog.active_version(application).is_none();
-        is_removed || catalog.importing_applications().any(|(name, _)| name == application)
+        is_removed
+            || catalog.has_inactive_timers(application)
+            || catalog.importing_applications().any(|(name, _)| name == application)
     }
 
     fn resume(&mut self, marker: &[u8], postponed_until: &[u8], world: &mut World<'_>) -> Result<(), Stop> {

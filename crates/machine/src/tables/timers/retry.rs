@@ -114,6 +114,9 @@ impl Machine {
         if let Some(refusal) = self.catalog.refuse_precopied(application) {
             return Ok(refusal);
         }
+        if let TimerAction::ResumeHeld | TimerAction::CancelHeld = request.action {
+            return self.resolve_hold(index, application, request.action == TimerAction::CancelHeld, world);
+        }
         let is_valid = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
         if !(1..=max).contains(&request.keys.len()) || !request.keys.iter().all(is_valid) {
             let reason = format!(
@@ -149,11 +152,11 @@ impl Machine {
             };
             count += 1;
             match action {
-                TimerAction::Retry => {
+                TimerAction::Retry | TimerAction::ResumeHeld => {
                     let row = row_of(due.min(self.position.time), &document);
                     self.store_timer(&by_key[1..], &row, world)?;
                 }
-                TimerAction::Cancel => self.cancel_timer(application, key, due, world)?,
+                TimerAction::Cancel | TimerAction::CancelHeld => self.cancel_timer(application, key, due, world)?,
             }
         }
         self.timer_next = next_due(&*world.txn)?;

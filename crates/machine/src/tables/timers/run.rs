@@ -48,7 +48,7 @@ impl Machine {
                     || switched.any(|it| it.name_in(Layout::Old, table).is_some())
             }
             // The source cluster serves the application until its migration completes.
-            None => self.importing_change(application).is_some(),
+            None => self.importing_change(application).is_some() || self.is_inactive(application, key, &*world.txn)?,
         };
         if self.catalog.active_version(application).is_none() || is_out_of_reach {
             // Retry until the application is reinstalled, a version declares the table, or the rows are purged.
@@ -82,7 +82,7 @@ impl Machine {
         self.timer_due = Some(if sees_expired_rows { TimeMs(0) } else { timer.at });
         let result = self.run_command(index, position, application, key, &document, world);
         self.timer_due = None;
-        result
+        result.and_then(|()| self.end_exemption(application, key, world))
     }
 
     /// Returns the latest expiry time that hides a row from the running command. A timer's command sees the rows that

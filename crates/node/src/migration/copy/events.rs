@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use client::Admin;
 use client::wire::StreamRecord;
-use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs};
+use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs, TrimStreams};
 use tracing::debug;
 
 use super::{Copier, Job, Reader, describe_error};
@@ -27,6 +27,12 @@ impl Copier {
             let local = own.get(name).copied().unwrap_or_default();
             let known = listed.streams.iter().find(|known| known.name == *name);
             let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
+            // Until its first batch, the local stream may not be a copy.
+            let is_copy = progress.reached.is_some() || progress.imported > 0;
+            if is_copy && local.start.0 < start.min(local.end.0) {
+                let starts = [(name.clone(), Offset(start).min(local.end))].into_iter().collect();
+                self.propose_batch(Body::TrimStreams(TrimStreams { starts })).await;
+            }
             let is_caught_up = local.end.0 == end;
             let record_lag = || {
                 self.lags

@@ -127,7 +127,7 @@ impl Copier {
                 catalog: &catalog,
                 migration,
                 replication: catalog.replications.get(&id),
-                fence: fence_of(&catalog, migration),
+                fence: self.lags.fence_of(&catalog, migration),
             };
             let due = |position| {
                 readers
@@ -339,14 +339,6 @@ impl Copier {
             warn!(%error, "cannot record the migration's status in the log");
         }
     }
-}
-
-/// Returns the source cluster's fence index, if this cluster is taking over from it.
-fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
-    let (_, takeover) = catalog.takeover()?;
-    takeover
-        .fence
-        .filter(|_| takeover.plan.cluster == migration.plan.cluster)
 }
 
 impl Job<'_> {

@@ -7,6 +7,7 @@ use client::wire::ServedBy;
 use environment::Instant;
 use machine::log::codec::Codec;
 use machine::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourcePage};
+use machine::migration::model::lineage::LineageStep;
 use machine::migration::model::replication::{Replicate, Replication};
 use machine::{Body, Catalog, ChangeId, Feature, Index, PlanMigration, Subject};
 use tracing::{debug, info};
@@ -121,8 +122,8 @@ impl Copier {
         Ok(())
     }
 
-    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. A failure
-    /// costs the source only disk space, so it is not retried.
+    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. If a source
+    /// does not respond, this cluster starts to check whether it returns and accepts writes.
     pub(super) async fn remove_readers(&self, catalog: &Catalog, followed: &mut Followed) {
         let running = || {
             catalog
@@ -150,6 +151,11 @@ impl Copier {
             };
             if let Err(error) = removed.await {
                 info!(%change, %error, "cannot tell the source cluster to stop recording changes");
+                if plan.whole && catalog.has(Feature::JournaledTimers) {
+                    let (cluster, addresses) = (plan.cluster, plan.from);
+                    self.propose_batch(Body::StepLineage(LineageStep::Watch { cluster, addresses }))
+                        .await;
+                }
             }
         }
     }
@@ -195,7 +201,9 @@ fn next_request(request: &PageRequest, page: &SourcePage) -> Option<PageRequest>
     next.from = JournalPosition::After { cursor: page.next };
     let mut has_more = !page.is_current;
     for (requested, table) in next.tables.iter_mut().zip(&page.tables) {
-        if let Some(after) = &mut requested.scan_after {
+        // A source below level 5 does not send the timers.
+        let is_ignored = requested.name == machine::TIMERS && table.is_none();
+        if let Some(after) = requested.scan_after.as_mut().filter(|_| !is_ignored) {
             let table = table.as_ref().filter(|table| !table.is_scanned)?;
             *after = table.rows.last().map_or(&*after, |(key, _)| key).clone();
             has_more = true;

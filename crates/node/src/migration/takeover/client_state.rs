@@ -7,12 +7,6 @@ use machine::{Catalog, ClientStatePage, Feature, kafka, remainders};
 
 use crate::migration::Error;
 
-/// Returns the request for the client state after the key `after`, without the part that a pre-copy has transferred.
-pub(super) fn request(catalog: &Catalog, after: &[u8]) -> Vec<u8> {
-    let copied = catalog.takeover().and_then(|(id, _)| catalog.precopied(id));
-    copied.map_or_else(|| after.to_vec(), |it| it.rest_request(&after.to_vec().into()))
-}
-
 /// Continues the last page of the other client state, which starts after the key `after`, with the Kafka state and the
 /// remainders. A release that predates either responds with an empty page.
 pub(super) async fn add_optional_state(
@@ -28,7 +22,7 @@ pub(super) async fn add_optional_state(
         if page.more || after >= first.as_slice() || !catalog.has(feature) {
             continue;
         }
-        let next = ClientStatePage::from_bytes(&source.client_state_page(&request(catalog, &first)).await?);
+        let next = ClientStatePage::from_bytes(&source.client_state_page(&catalog.client_state_request(&first)).await?);
         let next = next.map_err(|error| Error::Blocked(format!("cannot decode the source's client state: {error}")))?;
         let rows = page.rows.iter().chain(&next.rows);
         let bytes: usize = rows.map(|row| row.key.len() + row.value.len()).sum();

@@ -58,6 +58,9 @@ impl TakeoverDriver {
             let expired = has_resumed(source).await.then(|| expired_hold(catalog, takeover));
             return Err(StepError::Refused(expired.unwrap_or(reason)));
         }
+        if let Some(trim) = streams::trim(&*self.streams, ends) {
+            self.propose(trim).await?;
+        }
         let repair = self.repair_expiries_at_fence(assessment, source, attempt.outdated.get_or_insert_default());
         repair.await.map_err(repair_error)?;
         if self.has_new_obstacle(attempt.id) {
@@ -171,7 +174,7 @@ impl TakeoverDriver {
         source: &Admin,
         after: &Bytes,
     ) -> Result<ClientStatePage, StepError> {
-        let request = super::client_state::request(catalog, after);
+        let request = catalog.client_state_request(after);
         let mut page = ClientStatePage::from_bytes(&source.client_state_page(&request).await?).map_err(|error| {
             StepError::Refused(format!("cannot decode the client state that the source sent: {error}"))
         })?;

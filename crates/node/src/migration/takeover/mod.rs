@@ -3,6 +3,7 @@
 //! can resume it.
 
 pub(crate) mod assessment;
+mod catch_up;
 mod client_state;
 mod expiry;
 mod fenced;
@@ -205,7 +206,7 @@ impl TakeoverDriver {
             let repaired = self.repair_expiries(assessment, source).await;
             attempt.outdated = Some(repaired.map_err(repair_error)?);
         }
-        let (progress, now) = (self.precopy(id, source, None).await?, self.watch.now());
+        let (progress, now) = (self.precopy(id, source).await?, self.watch.now());
         if let Progress::Scanning(key) = &progress
             && *key > attempt.scanned
         {
@@ -234,7 +235,7 @@ impl TakeoverDriver {
         let fence = Index(source.hand_over(&handover).await.map_err(source_error)?.index);
         attempt.last_checked = self.watch.now();
         attempt.fence = Some(fence);
-        self.record_fence(catalog, (id, takeover), fence, source).await
+        self.record_fence((id, takeover), fence, source).await
     }
 
     /// Fails if the findings prevent the takeover. If it has to wait for one of them, pauses and returns false.

@@ -5,10 +5,9 @@ use client::Admin;
 use client::wire::HandoverStepName;
 use machine::log::codec::Codec;
 use machine::migration::model::precopy::Page;
-use machine::{Catalog, ChangeId, ClientStatePage, Index, Stage, Subject, Takeover, TakeoverStep};
+use machine::{ChangeId, ClientStatePage, Stage, Subject, TakeoverStep};
 
-use super::fenced::{expired_hold, has_resumed};
-use super::{Attempt, StepError, StepOutcome, TakeoverDriver, request};
+use super::{Attempt, StepError, TakeoverDriver, request};
 use crate::limits::TAKEOVER_PAUSE;
 
 #[derive(PartialEq, Eq)]
@@ -22,26 +21,6 @@ pub(super) enum Progress {
 }
 
 impl TakeoverDriver {
-    /// Copies the last changes of the fenced source, and records its fence.
-    pub(super) async fn record_fence(
-        &self,
-        catalog: &Catalog,
-        (id, takeover): (ChangeId, &Takeover),
-        fence: Index,
-        source: &Admin,
-    ) -> StepOutcome {
-        if self.watch.catalog().precopied(id).is_none() {
-            return self.record_step(id, TakeoverStep::Fenced { fence }).await;
-        }
-        loop {
-            match self.precopy(id, source, Some(fence)).await {
-                Ok(Progress::Current) => return Ok(()),
-                _ if has_resumed(source).await => return Err(StepError::Lifted(expired_hold(catalog, takeover))),
-                progress => drop(progress?),
-            }
-        }
-    }
-
     /// Lifts the fence of a takeover that was aborted before it recorded that fence. If this fails, the hold time ends it.
     pub(super) async fn lift_unrecorded_fence(&self, attempt: Attempt) {
         let catalog = self.watch.catalog();
@@ -57,12 +36,7 @@ impl TakeoverDriver {
     }
 
     /// Copies one page.
-    pub(super) async fn precopy(
-        &self,
-        id: ChangeId,
-        source: &Admin,
-        fence: Option<Index>,
-    ) -> Result<Progress, StepError> {
+    pub(super) async fn precopy(&self, id: ChangeId, source: &Admin) -> Result<Progress, StepError> {
         let catalog = self.watch.catalog();
         let takeover = catalog
             .takeover()
@@ -80,7 +54,7 @@ impl TakeoverDriver {
             (None, Some(_)) => return Err(StepError::Refused("the source no longer serves its timers".to_owned())),
         };
         // Even an empty page is recorded, so that the cursor stays within the source's recent changes.
-        let is_current = page.is_current;
+        let (is_current, fence) = (page.is_current, None);
         let is_applied = self.try_step(id, TakeoverStep::Precopy { after, page, fence }).await?;
         // The catalog must show the result of the page.
         self.reads.fresh().await?;

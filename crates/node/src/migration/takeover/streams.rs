@@ -3,7 +3,7 @@
 use client::wire::{Code, EventRecord, StreamRecord};
 use client::{Admin, Error};
 use futures::{StreamExt, TryStreamExt};
-use machine::{Offset, ReadError, Streams};
+use machine::{Body, Offset, ReadError, Streams, TrimStreams};
 
 use super::assessment::{Assessment, Inventory};
 use crate::limits::TAKEOVER_CONCURRENT_READS;
@@ -11,6 +11,7 @@ use crate::limits::TAKEOVER_CONCURRENT_READS;
 /// The end of a stream in the source cluster.
 pub(super) struct StreamEnd {
     name: String,
+    start: u64,
     end: u64,
     /// The last event, if it is retained.
     last: Option<EventRecord>,
@@ -46,13 +47,27 @@ async fn read_end(source: &Admin, name: &str, listed: Option<&StreamRecord>) -> 
         };
     }
     let name = name.to_owned();
-    Ok(StreamEnd { name, end, last })
+    Ok(StreamEnd { name, start, end, last })
+}
+
+/// Returns the entry that deletes the events which the source has trimmed, if this cluster still has any.
+pub(super) fn trim(local: &dyn Streams, source: &[StreamEnd]) -> Option<Body> {
+    let statuses = local.streams();
+    let is_behind = |it: &&StreamEnd| statuses.get(&it.name).is_some_and(|own| own.start.0 < it.start);
+    let starts = source
+        .iter()
+        .filter(is_behind)
+        .map(|it| (it.name.clone(), Offset(it.start)));
+    let trim = TrimStreams {
+        starts: starts.collect(),
+    };
+    (!trim.starts.is_empty()).then_some(Body::TrimStreams(trim))
 }
 
 /// Describes the first stream that differs from the source's.
 pub(super) async fn difference(local: &dyn Streams, source: &[StreamEnd]) -> Result<Option<String>, ReadError> {
     let statuses = local.streams();
-    for StreamEnd { name, end, last } in source {
+    for StreamEnd { name, end, last, .. } in source {
         let own = statuses.get(name).copied().unwrap_or_default();
         let remedy = format!("To switch without it, use --exclude {name}");
         if own.end.0 != *end {

@@ -76,10 +76,7 @@ impl TopicCopier {
             *reader = Reader::default();
             return false;
         };
-        let takeover = catalog
-            .takeover()
-            .filter(|(_, it)| it.plan.cluster == migration.plan.cluster);
-        let fence = takeover.and_then(|(_, takeover)| takeover.fence);
+        let fence = self.lags.fence_of(&catalog, migration);
         let is_due = match fence {
             Some(fence) if migration.has_reached(fence) => false,
             // The source holds its clients, so the rate limit does not apply.

@@ -2,7 +2,6 @@
 //! table.
 
 use environment::Environment;
-use serde_json::value::to_raw_value;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
@@ -94,18 +93,12 @@ impl PurgeArguments {
         let mut steps = 0_u64;
         loop {
             steps += 1;
-            let (purged, gone) = match &self.table {
-                Some(table) => {
-                    let purged = admin.purge_table(&self.app, table).await?;
-                    (to_raw_value(&purged)?, purged.gone)
-                }
-                None => {
-                    let purged = admin.purge_app(&self.app).await?;
-                    (to_raw_value(&purged)?, purged.gone)
-                }
-            };
-            if !gone {
+            let purged = admin.purge_with_warnings(&self.app, self.table.as_deref()).await?;
+            if !purged.gone {
                 continue;
+            }
+            for warning in purged.warnings.iter().filter(|_| !self.cluster.json) {
+                output::progress(format!("warning: {}", output::one_line(warning)));
             }
             if self.cluster.json {
                 return output::json(&purged);

@@ -1,4 +1,4 @@
-//! `seachange app timers`: lists, retries and cancels failed timers.
+//! `seachange app timers`: lists, retries and cancels failed timers, and ends a hold.
 
 use client::Admin;
 use client::wire::{ApplicationUsage, Code, Rows, TimerKeys, TimersParameters};
@@ -22,9 +22,15 @@ pub enum Command {
     /// Delete failed timers permanently
     #[command(after_help = "Example:\n  seachange app timers cancel ledger dunning/ada")]
     Cancel(Selection),
+    /// Run the timers and calls that are held after a stopped migration or a reopening
+    #[command(after_help = "Example:\n  seachange app timers resume-held ledger")]
+    ResumeHeld(ListArguments),
+    /// Delete the held timers and calls permanently
+    #[command(after_help = "Example:\n  seachange app timers cancel-held ledger")]
+    CancelHeld(ListArguments),
 }
 
-/// Arguments of `app timers failed`.
+/// Arguments of the subcommands that apply to a whole application.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
     /// Name of the application
@@ -58,11 +64,28 @@ impl Command {
             Command::Failed(arguments) => arguments.run(&environment).await,
             Command::Retry(selection) => selection.run(TimerAction::Retry, &environment).await,
             Command::Cancel(selection) => selection.run(TimerAction::Cancel, &environment).await,
+            Command::ResumeHeld(arguments) => arguments.end_hold(false, &environment).await,
+            Command::CancelHeld(arguments) => arguments.end_hold(true, &environment).await,
         }
     }
 }
 
 impl ListArguments {
+    async fn end_hold(self, cancels: bool, environment: &Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(environment)?;
+        loop {
+            let (resolved, verb) = if cancels {
+                (admin.cancel_held_timers(&self.app).await?, "cancelled")
+            } else {
+                (admin.resume_held_timers(&self.app).await?, "resumed")
+            };
+            if resolved.done {
+                let text = format!("the held timers and calls of {} were {verb}", self.app);
+                return self.cluster.print(&resolved, text);
+            }
+        }
+    }
+
     async fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(environment)?;
         let page = async |parameters: &TimersParameters| admin.failed_timers(&self.app, parameters).await;
@@ -104,7 +127,7 @@ impl Selection {
         }
         let done = match action {
             TimerAction::Retry => "scheduled for an immediate retry",
-            TimerAction::Cancel => "cancelled",
+            TimerAction::Cancel | TimerAction::CancelHeld => "cancelled",
         };
         output::line(format!("failed timers of {} {done}: {count}", self.app))
     }

@@ -94,7 +94,12 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     let details = show::fetch(&admin, id).await?;
     // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
     if details.stage != Stage::Aborted {
+        // A migration that does not follow a whole application leaves this cluster's own data in service.
+        if details.follow && !details.streams.is_empty() && !details.stage.is_final() {
+            super::gaps::report(&admin, &details.cluster).await?;
+        }
         admin.abort(id, None).await?;
+        super::gaps::report_held(&admin).await;
         warn_if_unchecked(&admin, &details).await?;
         super::request_keys::report_pause(&admin, &details).await;
     }

@@ -7,6 +7,7 @@ mod control;
 mod dry_run;
 mod estimate;
 pub(super) mod export;
+mod gaps;
 mod kafka;
 mod mapping;
 mod remainders;

@@ -355,6 +355,13 @@ impl ReopenArguments {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
+        let awaited = lineage(&admin).await?.map(|it| it.awaited).unwrap_or_default();
+        for cluster in &awaited {
+            super::gaps::report(&admin, cluster).await?;
+        }
+        if !awaited.is_empty() {
+            super::gaps::report_outdated_timers(&admin).await?;
+        }
         let decided = if self.force {
             admin.reopen(&ReopenRequest { force: true }).await?
         } else if lineage(&admin).await?.is_some() {
@@ -370,6 +377,7 @@ impl ReopenArguments {
             }
             admin.reopen(&ReopenRequest::default()).await?
         };
+        super::gaps::report_held(&admin).await;
         let pause = machine::Setting::IdempotencyKeysPaused.name();
         if admin
             .settings()

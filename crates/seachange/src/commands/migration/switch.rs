@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{ServedBy, Stage, TakeoverFindingStatus, TakeoverRecord, TakeoverRequest};
+use client::wire::{ForceRequest, ServedBy, Stage, TakeoverFindingStatus, TakeoverRecord, TakeoverRequest};
 use environment::Environment;
 
 use super::remote::{Remote, RemoteFlags};
@@ -88,23 +88,7 @@ impl SwitchArguments {
             return super::kafka::switch(&admin, &brokers, self).await;
         }
         if self.force {
-            let fenced = admin
-                .takeovers()
-                .await?
-                .takeovers
-                .into_iter()
-                .rfind(|it| it.stage == Stage::Ready);
-            let remedy =
-                "If the source was lost before its fence, run `seachange migrate stop` to serve the copied rows.";
-            let id = fenced
-                .ok_or_else(|| CliError::failed("no takeover is waiting for a fenced source", remedy))?
-                .id;
-            admin.force_takeover(id).await?;
-            output::progress(
-                "warning: writes, sessions, consumers and tokens that had not arrived are lost, including parts of \
-                 the last Kafka transactions. Restart their producers, and review the calls before you resume them",
-            );
-            return wait(&admin, id, &self.cluster, &environment).await;
+            return self.force(&admin, &environment).await;
         }
         let served = admin.handover().await?;
         if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
@@ -149,6 +133,34 @@ impl SwitchArguments {
         wait(&admin, id, &self.cluster, &environment).await?;
         dry_run::report(&findings, &REPORTED);
         Ok(())
+    }
+
+    async fn force(self, admin: &Admin, environment: &Environment) -> anyhow::Result<()> {
+        let mut takeovers = admin.takeovers().await?.takeovers.into_iter();
+        let Some(pending) = takeovers.rfind(|it| matches!(it.stage, Stage::Preparing | Stage::Ready)) else {
+            let remedy = "If the source is lost, make sure that it cannot start again. Then run `seachange migrate stop` \
+                          to serve the copied rows, or `seachange migrate reopen` if this cluster had handed over.";
+            return Err(CliError::failed("no takeover is in progress", remedy).into());
+        };
+        let gaps = admin.gaps(&pending.cluster).await.ok();
+        admin
+            .force_takeover_with(pending.id, &ForceRequest::accepting(self.takeover.exclude))
+            .await?;
+        match gaps {
+            Some(gaps) => gaps.findings.iter().for_each(super::gaps::print),
+            None => output::progress(
+                "warning: writes, sessions, consumers and tokens that had not arrived are lost, including parts of \
+                 the last Kafka transactions",
+            ),
+        }
+        output::progress("note: restart transactional Kafka producers, and review the calls before you resume them");
+        let forced = find_takeover(admin, pending.id).await?;
+        if forced.stage == Stage::Aborted {
+            super::gaps::report_held(admin).await;
+            let text = "This cluster serves the copied rows and events, without the other cluster's client state.";
+            return self.cluster.print(&forced, text.to_owned());
+        }
+        wait(admin, pending.id, &self.cluster, environment).await
     }
 }
 

@@ -56,7 +56,12 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "request-key",
-        features: &[Feature::RequestKeys, Feature::KeyedRandom, Feature::BoundedScans],
+        features: &[
+            Feature::ReplyOwners,
+            Feature::RequestKeys,
+            Feature::KeyedRandom,
+            Feature::BoundedScans,
+        ],
         run: |cluster| Box::pin(use_request_key(cluster)),
     },
     Step {
@@ -110,7 +115,12 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "migration",
-        features: &[Feature::VerifiedMigrations, Feature::Precopy],
+        features: &[
+            Feature::VerifiedMigrations,
+            Feature::Precopy,
+            Feature::JournaledTimers,
+            Feature::FencedTrims,
+        ],
         run: |cluster| Box::pin(migrate(cluster)),
     },
     Step {

@@ -258,6 +258,25 @@ pub struct ApplicationRemoved {
     pub index: u64,
 }
 
+/// The response to the purge of an application or a table, with its warnings.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct PurgeResponse {
+    /// The application's name.
+    pub application: String,
+    /// The table's name, if only a table is purged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// The index of the log entry that deleted the batch.
+    pub index: u64,
+    /// Whether the purge is complete. If not, repeat the request.
+    pub gone: bool,
+    /// Descriptions of the data that the purge could not delete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
 /// The response to `POST /v1/apps/{app}/purge`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -198,6 +198,8 @@ pub enum HealthCode {
     TieringDamaged = 62,
     /// New idempotency keys are rejected, because they are paused or at their size limit.
     IdempotencyKeysRejected = 63,
+    /// The copied timers and calls of an application wait for an operator.
+    TimersHeld = 64,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

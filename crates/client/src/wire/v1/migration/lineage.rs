@@ -6,6 +6,24 @@ use serde::{Deserialize, Serialize};
 /// their ids, separated by commas. It is absent if there are none, and in releases before 0.3.0.
 pub const RESTORED_FROM_HEADER: &str = "seachange-restored-from";
 
+/// The body of `POST /v1/takeovers/{takeover}/force`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ForceRequest {
+    /// The names of the losses to accept, as `GET /v1/handover/peers/{cluster}/gaps` lists them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept: Vec<String>,
+}
+
+impl ForceRequest {
+    /// Creates a request that accepts the named losses.
+    #[must_use]
+    pub fn accepting(names: Vec<String>) -> Self {
+        ForceRequest { accept: names }
+    }
+}
+
 /// The response to `GET /v1/handover/lineage`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -28,6 +46,9 @@ pub struct LineageRecord {
     /// The latest request to revert a takeover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert: Option<RevertRecord>,
+    /// The applications whose timers and calls are held until an operator resumes or cancels them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_applications: Vec<String>,
 }
 
 /// A cluster that served the same clients earlier.

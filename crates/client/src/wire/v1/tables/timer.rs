@@ -44,6 +44,17 @@ impl TimerKeys {
     }
 }
 
+/// The response to `POST /v1/apps/{app}/timers/held/resume` and `cancel`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct HoldResolved {
+    /// The index of the log entry that applied the request.
+    pub index: u64,
+    /// Whether the hold has ended. If not, repeat the request.
+    pub done: bool,
+}
+
 /// The response to retrying or cancelling failed timers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

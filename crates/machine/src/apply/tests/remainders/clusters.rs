@@ -79,6 +79,14 @@ impl Clusters {
         self.complete_digests();
     }
 
+    /// Makes the first migration that of a whole application, whose target runs no commands.
+    pub(super) fn follow_whole_application(&mut self) {
+        let change = self.following.run.machine.catalog_mut().changes.get_mut(&self.change);
+        if let Subject::Migration(migration) = &mut change.unwrap().subject {
+            migration.plan.whole = true;
+        }
+    }
+
     fn complete_digests(&mut self) {
         for shop in [&mut self.serving, &mut self.following] {
             while shop.catalog().journals["notes"].needs_backfill {

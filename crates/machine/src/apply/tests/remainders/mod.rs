@@ -14,6 +14,7 @@ mod precopy;
 mod property;
 mod relinking;
 mod rescans;
+mod schedules;
 mod schemas;
 mod shapes;
 mod steps;

@@ -535,3 +535,21 @@ fn restored_migration_pauses_new_keys() {
     set(run, crate::Setting::IdempotencyKeysPaused, 0);
     assert!(!is_paused(run, "notes"));
 }
+
+#[test]
+fn copied_replies_keep_their_owners() {
+    use crate::apply::tests::purged_replies::{in_session, is_rejected, purge};
+    use crate::apply::tests::request_keys::keyed;
+    let mut it = Cutover::new(json!([]));
+    let mut requests = vec![keyed("key", "[]"), in_session(&mut it.source.run, "[]")];
+    it.source.apply(Body::RequestsBy(RequestsBy(requests.clone())));
+    it.source.run.time += 1000;
+    it.source.write(json!([]));
+    it.catch_up();
+    requests.push(in_session(&mut it.source.run, "[]"));
+    it.source.apply(Body::Requests(requests[2..].to_vec()));
+    it.open();
+    it.target.step(crate::Step::Finalize);
+    assert_eq!(purge(&mut it.target.run), 0);
+    assert!(requests.iter().all(|request| is_rejected(&mut it.target.run, request)));
+}

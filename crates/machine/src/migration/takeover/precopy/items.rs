@@ -25,7 +25,11 @@ pub(crate) fn key_for(table: TableId, key: &[u8]) -> Option<Bytes> {
     }
 }
 
-fn application_of(key: &[u8]) -> Option<&str> {
+/// A key after all timers and calls, and before the other items.
+pub(crate) const SCHEDULE_END: Bytes = Bytes::from_static(&[producers::COPY]);
+
+/// Returns the application of a timer, a failure record or a call.
+pub(crate) fn application_of(key: &[u8]) -> Option<&str> {
     match key {
         [COPY, name @ ..] => Some(split_name(name)?.0),
         _ => application_in(key),
@@ -57,6 +61,25 @@ pub(super) enum Side {
 }
 
 impl Machine {
+    /// Visits the applications' timers and calls in key order after `after`. Returns false as soon as `visit` does.
+    pub(in crate::migration) fn scan_schedules(
+        &self,
+        state: &dyn StateRead,
+        applications: &BTreeSet<String>,
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], &Bytes) -> bool,
+    ) -> Result<bool, StateError> {
+        let mut continues = true;
+        scan_timers(state, applications, after, &mut |key, row| {
+            continues = visit(key, row);
+            continues
+        })?;
+        for name in applications {
+            continues = continues && copies::scan(state, &self.catalog.cluster.calls, name, after, visit)?;
+        }
+        Ok(continues)
+    }
+
     /// Visits the items in key order after `after`, until `visit` returns false.
     pub(super) fn scan_items(
         &self,
@@ -66,14 +89,7 @@ impl Machine {
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], &Bytes) -> bool,
     ) -> Result<(), StateError> {
-        let mut continues = true;
-        scan_timers(state, applications, after, &mut |key, row| {
-            continues = visit(key, row);
-            continues
-        })?;
-        for name in applications {
-            continues = continues && copies::scan(state, &self.catalog.cluster.calls, name, after, visit)?;
-        }
+        let mut continues = self.scan_schedules(state, applications, after, visit)?;
         if continues && after.first() <= Some(&producers::COPY) {
             let visit = &mut |key: &[u8], row: &Bytes| {
                 continues = visit(key, row);
@@ -105,7 +121,12 @@ impl Machine {
     }
 
     /// Replaces or deletes an item.
-    pub(super) fn copy_item(&mut self, key: &[u8], value: Option<&Bytes>, world: &mut World<'_>) -> Result<(), Stop> {
+    pub(in crate::migration) fn copy_item(
+        &mut self,
+        key: &[u8],
+        value: Option<&Bytes>,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
         match key {
             [COPY, name @ ..] => self.copy_call(name, value, world),
             [producers::COPY, ..] => Ok(self.put_copy(key, value.cloned(), world)?),

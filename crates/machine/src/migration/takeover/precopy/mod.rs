@@ -2,6 +2,7 @@
 
 pub(crate) mod items;
 mod offsets;
+mod owners;
 mod sessions;
 mod source;
 
@@ -25,7 +26,7 @@ const CLEANED_ROWS_MAX: u64 = 256;
 /// The number of applications whose items are pre-copied. A request has their names in its URL.
 const APPLICATIONS_MAX: usize = 32;
 /// The number of an application's own timers in the target above which the source's are copied after the fence.
-const OWN_TIMERS_MAX: usize = 100;
+pub(crate) const OWN_TIMERS_MAX: usize = 100;
 
 impl Catalog {
     /// Returns the cursor of a takeover's pre-copy, if it has begun one.
@@ -47,7 +48,10 @@ impl Catalog {
         let migrations = self.migrations_from(takeover.plan.cluster).filter(|(id, _, it)| {
             let is_idle =
                 it.plan.whole || takeover.is_reverse() && it.plan.tables.iter().all(|table| table.command.is_empty());
-            is_idle && self.replications.contains_key(id) && !self.is_builtin_documents(&it.plan.application)
+            let name = &it.plan.application;
+            (is_idle && self.replications.contains_key(id))
+                && !self.is_builtin_documents(name)
+                && !self.follows_schedule(name)
         });
         let applications = migrations
             .map(|(.., it)| it.plan.application.clone())
@@ -57,6 +61,19 @@ impl Catalog {
             applications,
             ..Cursor::default()
         })
+    }
+
+    /// Returns the request for the source's client state after `after`, without the part that has been copied already.
+    #[must_use]
+    pub fn client_state_request(&self, after: &[u8]) -> Vec<u8> {
+        let Some(mut copied) = self.takeover().and_then(|(id, _)| self.precopied(id)).cloned() else {
+            return after.to_vec();
+        };
+        // The timers and calls of any further applications are sent, and replace identical copies.
+        let followed = self.schedules.keys().filter(|name| self.follows_schedule(name));
+        let count = APPLICATIONS_MAX.saturating_sub(copied.applications.len());
+        copied.applications.extend(followed.take(count).cloned());
+        copied.rest_request(&Bytes::copy_from_slice(after))
     }
 
     /// Returns the ended takeover whose pre-copy has left rows.
@@ -72,9 +89,10 @@ impl Machine {
         &mut self,
         (change, takeover): (ChangeId, &Takeover),
         after: Cursor,
-        page: Page,
+        mut page: Page,
         world: &mut World<'_>,
     ) -> Result<Result<(), String>, Stop> {
+        owners::restore(&self.catalog, &mut page);
         let (mut cursor, is_provisional) = (
             Cursor {
                 applications: BTreeSet::new(),
@@ -112,8 +130,11 @@ impl Machine {
         if let Some(start) = page.scan_start {
             let rows = page.items.into_iter().filter(|(key, _)| is_copied(key)).collect();
             cursor.items = self.replace_items(
-                &cursor,
-                &start[..start.len().min(2 * limits::KEY_BYTES_MAX)],
+                &cursor.applications,
+                (
+                    &start[..start.len().min(2 * limits::KEY_BYTES_MAX)],
+                    cursor.items.clone(),
+                ),
                 rows,
                 world,
             )?;
@@ -131,20 +152,20 @@ impl Machine {
         Ok(Ok(()))
     }
 
-    /// Makes the items after `start` and up to the cursor equal to `rows`. Returns the key that it has reached, which is an
+    /// Makes the items after `start` and up to `end` equal to `rows`. Returns the key that it has reached, which is an
     /// earlier one if there is too much to delete.
-    fn replace_items(
+    pub(in crate::migration) fn replace_items(
         &mut self,
-        cursor: &Cursor,
-        start: &[u8],
+        applications: &BTreeSet<String>,
+        (start, mut end): (&[u8], Option<Bytes>),
         mut rows: BTreeMap<Bytes, Bytes>,
         world: &mut World<'_>,
     ) -> Result<Option<Bytes>, Stop> {
-        let (mut end, mut outdated, mut replaced) = (cursor.items.clone(), Vec::new(), Vec::new());
+        let (mut outdated, mut replaced) = (Vec::new(), Vec::new());
         self.scan_items(
             items::Side::Target,
             &*world.txn,
-            &cursor.applications,
+            applications,
             start,
             &mut |key, row| {
                 if end.as_ref().is_some_and(|end| key > &end[..]) {
@@ -207,9 +228,9 @@ impl Machine {
             let (history, reached) = (copy.cursor.history.take(), copy.cursor.items.take());
             let start = reached.filter(|_| history.is_none()).unwrap_or_default();
             // The producers may be active already, if a restore has aborted the takeover.
-            let end = Some(Bytes::from_static(&[crate::kafka::copied_producers::COPY]));
-            copy.cursor.items.clone_from(&end);
-            copy.cursor.items = self.replace_items(&copy.cursor, &start, BTreeMap::new(), world)?;
+            let end = Some(items::SCHEDULE_END);
+            copy.cursor.items =
+                self.replace_items(&copy.cursor.applications, (&start, end.clone()), BTreeMap::new(), world)?;
             if copy.cursor.items != end {
                 self.timer_next = next_due(&*world.txn)?;
                 *self.catalog_mut().precopy = Some(copy);

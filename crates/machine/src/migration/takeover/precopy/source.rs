@@ -4,7 +4,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::{PAGE_ROWS_MAX, items};
+use super::{PAGE_ROWS_MAX, items, owners};
+use crate::log::codec::Codec;
 use crate::migration::model::precopy::{Cursor, Page};
 use crate::state::machine::Machine;
 use crate::{SessionId, StateError, StateRead, limits};
@@ -93,19 +94,21 @@ impl Machine {
 
     /// Continues the scan of the sessions, and then of the request keys.
     fn add_replies(&self, page: &mut Page, size: &mut Size, state: &dyn StateRead) -> Result<(), StateError> {
-        let cursor = &mut page.cursor;
+        let (cursor, mut of_sessions) = (&mut page.cursor, std::collections::BTreeMap::new());
         if let Some(first) = cursor.sessions.take() {
             cursor.sessions_since.get_or_insert(self.time());
             for (id, session) in self.sessions.iter_from(Bound::Included(first)) {
-                let session = session.encode_for_transfer();
-                if !size.admits(session.len()) {
+                let (session, reply_owners) = (session.encode_for_transfer(), session.reply_owners());
+                if !size.admits(session.len() + reply_owners.to_bytes().len()) {
                     cursor.sessions = Some(id);
                     break;
                 }
                 page.sessions.push((id, session.into()));
+                of_sessions.insert(id, reply_owners);
             }
         }
         page.keys = self.export_keys(&mut cursor.keys, state, &mut |bytes| size.admits(bytes))?;
+        owners::attach(page, of_sessions);
         Ok(())
     }
 }

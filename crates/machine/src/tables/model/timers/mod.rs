@@ -140,6 +140,14 @@ pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateErr
     Ok(next)
 }
 
+/// Key prefix of the markers of the timers that were set during a hold. The application, a zero byte and the key follow.
+const EXEMPT: u8 = 10;
+
+/// Returns the key of the marker that lets a timer run although its application's earlier timers are held.
+pub(crate) fn exemption_key(application: &str, key: &[u8]) -> Vec<u8> {
+    [&[EXEMPT], application.as_bytes(), &[0], key].concat()
+}
+
 /// Key prefix of failure records. The application's name, a zero byte and the timer's key follow.
 const FAILURES: u8 = 2;
 
@@ -181,8 +189,12 @@ pub enum TimerAction {
     Retry,
     /// Deletes the timer.
     Cancel,
+    /// Lets all held timers and calls run. The request has no keys.
+    ResumeHeld,
+    /// Deletes a batch of the held timers and calls. The request has no keys.
+    CancelHeld,
 }
-numbered!(TimerAction { Retry = 1, Cancel = 2 });
+numbered!(TimerAction { Retry = 1, Cancel = 2, ResumeHeld = 3, CancelHeld = 4 });
 
 impl TimerAction {
     /// Returns the name used in the audit log.
@@ -191,6 +203,8 @@ impl TimerAction {
         match self {
             TimerAction::Retry => "retry",
             TimerAction::Cancel => "cancel",
+            TimerAction::ResumeHeld => "resume-held",
+            TimerAction::CancelHeld => "cancel-held",
         }
     }
 }

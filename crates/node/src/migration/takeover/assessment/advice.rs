@@ -4,7 +4,6 @@ use client::wire::{ConsumerRecord, SettingRecord, TopicDefaults};
 use client::{Admin, Error};
 use machine::kafka::{BROKER_CONFIGS, is_partition};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::migration::registry::{StateKind, Treatment};
 use machine::{
     ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
 };
@@ -66,13 +65,7 @@ pub(super) fn findings(
         findings.extend(layouts::findings(assessment, id, migration, source, context.level));
     }
     findings.extend(lower_levels(assessment, context.level));
-    findings.extend(StateKind::ALL.iter().filter_map(|kind| match kind.treatment() {
-        Treatment::Local(reason) => {
-            let message = format!("not copied: {} ({reason})", kind.name());
-            Some(Finding::new("local_state", FindingStatus::Note, "", message))
-        }
-        Treatment::Moved { .. } => None,
-    }));
+    findings.extend(super::local_state::findings(assessment, source));
     findings
 }
 

@@ -7,6 +7,7 @@ mod contracts;
 mod coverage;
 mod inventory;
 mod layouts;
+mod local_state;
 mod manifests;
 mod readiness;
 mod request_keys;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use client::wire::ApplicationInfo;
 use client::{Admin, Error};
 use environment::Environment;
-use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::migration::model::assessment::{Finding, FindingStatus, covers};
 use machine::{Catalog, ClusterId, Index, Migration, PlanTakeover};
 
 pub(super) use self::inventory::Inventory;
@@ -174,14 +175,8 @@ fn accepts(excluded: &str, finding: &Finding) -> bool {
     match finding.code {
         // A dot in a topic's name does not separate an application's name.
         TOPIC => excluded == finding.name,
-        _ => !finding.name.is_empty() && covers(excluded, &finding.name),
+        _ => finding.is_covered_by(excluded),
     }
-}
-
-/// Returns whether `excluded` is `name`, which has the form `APP[.TABLE[:ROWS]]`, or names its table or application.
-fn covers(excluded: &str, name: &str) -> bool {
-    let before = |separator| name.split(separator).next();
-    [Some(name), before(':'), before('.')].contains(&Some(excluded))
 }
 
 #[cfg(test)]

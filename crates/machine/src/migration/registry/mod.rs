@@ -1,8 +1,12 @@
-//! The registry of all replicated state, which declares what a migration does with each kind.
+//! The registry of all replicated state, which declares what each operation does with each kind.
 //!
 //! The declarations at the end of this file assign every field of the state machine and every reserved table to a kind.
-//! New state therefore does not compile until it has a kind, and a new kind does not compile without a [`Treatment`].
+//! New state therefore does not compile until it has a kind, and a new kind does not compile without a [`Treatment`]
+//! and an [`Effect`] for every [`Operation`].
 
+mod effects;
+
+pub use self::effects::{Effect, Operation};
 use crate::state::machine::Position;
 use crate::state::system::ReservedTable;
 use crate::{Catalog, ClusterCatalog, Machine};
@@ -122,6 +126,12 @@ const PRECOPIED: Treatment = Treatment::Moved {
     digested: Digested::Pages,
     exported: Exported::BackupOnly,
 };
+const SCHEDULED: Treatment = Treatment::Moved {
+    copied: Copied::TableScan,
+    followed: Followed::Journal,
+    digested: Digested::Pages,
+    exported: Exported::BackupOnly,
+};
 const CLIENT_STATE: Treatment = Treatment::Moved {
     copied: Copied::AtFence,
     followed: Followed::NotNeeded,
@@ -145,9 +155,9 @@ kinds! {
     Producers "Kafka producers and transactions" => PRECOPIED;
     Groups "Kafka consumer groups" => CLIENT_STATE;
     Consumers "consumers" => CLIENT_STATE;
-    PendingTimers "pending timers" => PRECOPIED;
-    FailedTimers "failed timers" => PRECOPIED;
-    Calls "pending and failed calls" => PRECOPIED;
+    PendingTimers "pending timers" => SCHEDULED;
+    FailedTimers "failed timers" => SCHEDULED;
+    Calls "pending and failed calls" => SCHEDULED;
     Remainders "remainders" => CLIENT_STATE;
     Sessions "sessions" => PRECOPIED;
     RequestKeys "idempotency keys" => PRECOPIED;
@@ -258,6 +268,8 @@ fields!(Catalog {
     kafka_import: [Migrations],
     random_secret: [Applications],
     key_pauses: [RequestKeys],
+    purges: [Sessions, RequestKeys],
+    schedules: [PendingTimers, Calls, Migrations],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],
@@ -304,7 +316,7 @@ mod tests {
 
     #[test]
     fn reference_lists_every_kind() {
-        let page = include_str!("../../../../docs/reference/migrated-state.md");
+        let page = include_str!("../../../../../docs/reference/migrated-state.md");
         let overview = page.lines().take_while(|line| !line.starts_with("## "));
         let rows: Vec<&str> = overview.filter(|line| line.starts_with("| ")).skip(1).collect();
         assert_eq!(rows.len(), StateKind::ALL.len());

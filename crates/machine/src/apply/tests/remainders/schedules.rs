@@ -1,0 +1,136 @@
+//! Timers and calls that travel in the journal, and their hold after a migration has ended without a cutover.
+
+use super::clusters::Clusters;
+use super::cutover::{clusters_at, first};
+use super::*;
+use crate::migration::model::assessment::FindingStatus;
+use crate::{ResolveTimers, TimerAction};
+
+/// Returns the write of a timer whose command stores the timer's key as a row.
+fn timer(key: impl ToString, at_ms: u64) -> Value {
+    let key = key.to_string();
+    json!(["/timers", key, {"at_ms": at_ms, "command": "put", "payload": [["orders", key, 1]]}])
+}
+
+fn fired(shop: &mut Shop, time: u64) -> Vec<String> {
+    shop.run_timers(time);
+    shop.rows("orders").as_object().unwrap().keys().cloned().collect()
+}
+
+/// Returns clusters whose source has the timers `kept` and `cancelled`.
+fn following(levels: [Level; 2]) -> Clusters {
+    let mut clusters = clusters_at(levels, [&first(), &first()]);
+    clusters.follow_whole_application();
+    (clusters.serving).write(json!([timer("kept", 50_000), timer("cancelled", 50_000)]));
+    clusters.catch_up();
+    clusters
+}
+
+fn resolve(shop: &mut Shop, action: TimerAction) {
+    let (application, keys) = ("notes".into(), Vec::new());
+    let request = ResolveTimers {
+        application,
+        action,
+        keys,
+    };
+    assert!(matches!(
+        shop.run.control(Body::ResolveTimers(request)),
+        Decision::Done { .. }
+    ));
+}
+
+fn reopen(shop: &mut Shop) {
+    let (to, change, step) = (ClusterId(0), ChangeId(0), HandoverStep::Reopen);
+    let decision = shop.run.control(Body::HandOver(HandOver { to, change, step }));
+    assert!(matches!(decision, Decision::Done { .. }));
+}
+
+fn losses(shop: &Shop, source: &Shop) -> Vec<String> {
+    let gaps = shop.catalog().gaps(source.catalog().cluster.id).into_iter();
+    gaps.filter(|it| it.status == FindingStatus::Loss)
+        .map(|it| it.name)
+        .collect()
+}
+
+#[test]
+fn stopped_migration_holds_only_copied_timers() {
+    for (action, expected) in [
+        (TimerAction::ResumeHeld, &["kept", "new"][..]),
+        (TimerAction::CancelHeld, &["new"]),
+    ] {
+        let mut clusters = following([LEVEL_MAX; 2]);
+        assert_eq!(losses(&clusters.following, &clusters.serving), [""; 0]);
+        clusters.stop();
+        let target = &mut clusters.following;
+        target.write(json!([timer("new", 50_000), ["/timers", "cancelled", null]]));
+        assert_eq!(fired(target, 60_000), ["new"]);
+        target.write(json!([timer("later", 900_000)]));
+        resolve(target, action);
+        assert_eq!(fired(target, 61_000), expected);
+        assert!(fired(target, 900_000).contains(&"later".to_owned()));
+        assert_eq!(target.run.machine.digest().rows, target.run.summed());
+    }
+}
+
+#[test]
+fn timers_stay_behind_below_level_5() {
+    for levels in [[Level(4), LEVEL_MAX], [LEVEL_MAX, Level(4)]] {
+        let mut clusters = following(levels);
+        assert_eq!(losses(&clusters.following, &clusters.serving), ["notes:timers"]);
+        clusters.stop();
+        assert_eq!(clusters.following.catalog().held_schedules().count(), 0);
+        assert_eq!(fired(&mut clusters.following, 60_000), [""; 0]);
+    }
+}
+
+#[test]
+fn reopened_cluster_has_the_timers_of_its_rows() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    clusters.switch();
+    clusters.catch_up();
+    (clusters.serving).write(json!([timer("new", 50_000), ["/timers", "cancelled", null]]));
+    clusters.catch_up();
+    clusters.serving.write(json!([timer("lost", 50_000)]));
+    clusters.following.run.time = 55_000;
+    reopen(&mut clusters.following);
+    assert_eq!(fired(&mut clusters.following, 60_000), ["kept", "new"]);
+}
+
+#[test]
+fn reopening_holds_timers_that_were_not_followed() {
+    let mut clusters = following([LEVEL_MAX, Level(4)]);
+    clusters.switch();
+    clusters.catch_up();
+    reopen(&mut clusters.following);
+    assert_eq!(fired(&mut clusters.following, 60_000), [""; 0]);
+    resolve(&mut clusters.following, TimerAction::ResumeHeld);
+    assert_eq!(fired(&mut clusters.following, 61_000), ["cancelled", "kept"]);
+}
+
+#[test]
+fn rescan_replaces_the_copied_timers() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    let many = (0..3000).map(|key| timer(format!("{key:0200}"), 900_000));
+    clusters
+        .serving
+        .write(many.chain([json!(["/timers", "cancelled", null])]).collect());
+    clusters.trim_journal();
+    clusters.switch();
+    assert_eq!(fired(&mut clusters.serving, 60_000), ["kept"]);
+    let count = |shop: &Shop| shop.rows("/timers").as_object().unwrap().len();
+    clusters.catch_up();
+    assert_eq!(count(&clusters.serving), count(&clusters.following));
+}
+
+#[test]
+fn fenced_cluster_refuses_trims_from_level_5() {
+    for level in [Level(4), LEVEL_MAX] {
+        let mut source = following([level; 2]).serving;
+        let (addresses, hold_ms) = (vec!["other:1".to_owned()], 5000);
+        let (to, change, step) = (ClusterId(8), ChangeId(1), HandoverStep::Fence { addresses, hold_ms });
+        source.run.control(Body::HandOver(HandOver { to, change, step }));
+        let starts = Default::default();
+        let decision = source.run.control(Body::TrimStreams(TrimStreams { starts }));
+        assert_eq!(matches!(decision, Decision::Refused { .. }), level == LEVEL_MAX);
+    }
+}

@@ -1,0 +1,160 @@
+//! Lists the inconsistencies with which this cluster would serve if the source of its migrations were lost now.
+//!
+//! A forced takeover, a reopening and a stopped migration all report this list.
+
+use super::model::assessment::{Finding, FindingStatus};
+use super::registry::{Effect, Operation, StateKind};
+use crate::{Catalog, ChangeId, ClusterId, Feature, Index, Migration, Takeover};
+
+/// The name under which a forced takeover accepts an incomplete transfer of the state that is copied after the fence.
+const CLIENT_STATE: &str = "client-state";
+/// The name under which the incomplete copy of the topics is accepted.
+const TOPICS: &str = "topics:records";
+
+fn loss(code: &'static str, name: &str, message: String) -> Finding {
+    Finding::new(code, FindingStatus::Loss, name, message)
+}
+
+impl Catalog {
+    /// Returns whether every copy from `source` includes the source's entries up to `fence`.
+    #[must_use]
+    pub fn has_copied_up_to(&self, source: ClusterId, fence: Index) -> bool {
+        self.migrations_from(source).all(|(.., it)| it.has_reached(fence))
+    }
+
+    /// Returns the fence of a takeover, if the copies are exactly as of that fence. Rows can be later if the source has
+    /// resumed serving.
+    #[must_use]
+    pub fn exact_fence(&self, takeover: &Takeover) -> Option<Index> {
+        let source = takeover.plan.cluster;
+        takeover.fence.filter(|fence| {
+            let mut states = self
+                .migrations_from(source)
+                .filter_map(|(id, ..)| self.replications.get(&id));
+            takeover.decided || self.has_copied_up_to(source, *fence) && states.all(|it| it.applied <= *fence)
+        })
+    }
+
+    /// Returns the findings for serving without `source`. Those with a name are inconsistencies.
+    #[must_use]
+    pub fn gaps(&self, source: ClusterId) -> Vec<Finding> {
+        let takeover = self.takeover().filter(|(_, it)| it.plan.cluster == source);
+        if let Some((id, takeover)) = takeover.filter(|(_, it)| self.exact_fence(it).is_some()) {
+            return self.gaps_at_fence(id, takeover);
+        }
+        let is_reopening =
+            self.cluster.service.others().contains_key(&source) || takeover.is_some_and(|it| it.1.is_reverse());
+        let following = || self.migrations_from(source).filter(|(.., it)| it.plan.follow);
+        let mut findings: Vec<_> = following().flat_map(|(id, _, it)| self.gaps_of(id, it)).collect();
+        if !is_reopening && findings.is_empty() {
+            return findings;
+        }
+        let installed = self
+            .applications
+            .keys()
+            .filter(|it| self.active_version(it).is_some() && *it != crate::TRANSFORM);
+        for name in installed.filter(|name| is_reopening && following().all(|(.., it)| it.plan.application != **name)) {
+            let message =
+                format!("no migration follows {name}, so its rows, events and timers may be from different times");
+            findings.push(loss("unfollowed_application", name, message));
+        }
+        let operation = if is_reopening {
+            Operation::Reopening
+        } else {
+            Operation::Stop
+        };
+        findings.extend(StateKind::ALL.iter().filter_map(|kind| match kind.effect(operation) {
+            Effect::Lost(detail) => {
+                let message = format!("{}: {detail}", kind.name());
+                Some(Finding::new("lost_state", FindingStatus::Note, "", message))
+            }
+            Effect::Unchanged | Effect::Copied | Effect::Rewound | Effect::Deleted | Effect::Changed(_) => None,
+        }));
+        findings
+    }
+
+    fn gaps_at_fence(&self, id: ChangeId, takeover: &Takeover) -> Vec<Finding> {
+        if takeover.has_client_state || takeover.decided {
+            return Vec::new();
+        }
+        let kinds = StateKind::ALL.iter().filter(|kind| kind.is_copied_at_fence());
+        let names: Vec<_> = kinds.map(|kind| kind.name()).collect();
+        let message = format!(
+            "sessions expire, and some or all of these are missing: {}",
+            names.join(", ")
+        );
+        let mut findings = vec![loss("client_state", CLIENT_STATE, message)];
+        let precopied = self.precopied(id).map(|cursor| &cursor.applications);
+        for (.., migration) in self.migrations_from(takeover.plan.cluster) {
+            let name = &migration.plan.application;
+            let is_copied = self.follows_schedule(name) || precopied.is_some_and(|it| it.contains(name));
+            if !is_copied && !migration.plan.is_for_topics() {
+                findings.extend(self.schedule_losses(name, "may be missing"));
+            }
+        }
+        findings
+    }
+
+    fn gaps_of(&self, id: ChangeId, migration: &Migration) -> Vec<Finding> {
+        let (plan, name) = (&migration.plan, &migration.plan.application);
+        if plan.is_for_topics() {
+            let message =
+                "the copies of the Kafka partitions end at different times, so a transaction may be incomplete";
+            return vec![loss("topic_gap", TOPICS, message.to_owned())];
+        }
+        let state = self
+            .replications
+            .get(&id)
+            .filter(|it| !it.is_scanning() && !it.has_queue);
+        let reached = migration.tables.iter().map(|table| table.reached).min().flatten();
+        let position = state.and_then(|it| {
+            reached
+                .max(it.consistent_at)
+                .or(plan.since)
+                .map(|at| at.max(it.applied))
+        });
+        let mut findings = vec![match position {
+            Some(index) => {
+                let message = format!("the rows of {name} are as of the source's entry {index}; later writes are lost");
+                Finding::new("rows_position", FindingStatus::Note, "", message)
+            }
+            None => {
+                let message = format!("the rows of {name} are incomplete, or are from different times");
+                loss("row_gap", &format!("{name}:rows"), message)
+            }
+        }];
+        for (stream, progress) in plan.streams.iter().zip(&migration.streams) {
+            if position.is_none() || progress.reached != position {
+                let message =
+                    format!("stream {stream} may lack the events of the last rows, or have events without rows");
+                findings.push(loss("stream_gap", stream, message));
+            }
+        }
+        if !self.has_complete_schedule(name) || position.is_none() {
+            let is_held = self.has(Feature::JournaledTimers) && (!self.serves() || self.follows_schedule(name));
+            let fault = match (
+                is_held,
+                self.serves() && self.takeover().is_none_or(|it| !it.1.is_reverse()),
+            ) {
+                (true, _) => "may not belong to its rows, and are held for review",
+                (false, true) => "are not copied",
+                (false, false) => "may not belong to its rows; timers that are due are deleted, and the others run",
+            };
+            findings.extend(self.schedule_losses(name, fault));
+        }
+        findings
+    }
+
+    fn schedule_losses(&self, name: &str, fault: &str) -> Vec<Finding> {
+        let has_endpoints = self.active_contract(name).is_some_and(|it| !it.endpoints.is_empty());
+        let kinds = ["timers"].into_iter().chain(has_endpoints.then_some("calls"));
+        let finding = |kind| {
+            loss(
+                "schedule_gap",
+                &format!("{name}:{kind}"),
+                format!("the {kind} of {name} {fault}"),
+            )
+        };
+        kinds.map(finding).collect()
+    }
+}

@@ -1,0 +1,70 @@
+//! The applications and collections to which the replies of sessions belong.
+
+use super::{Session, Sessions, reply_bytes};
+use crate::outcome::owner::Owner;
+use crate::{IdempotencyKey, Reply, Sequence, SessionId, TimeMs};
+
+/// The owners of a session's replies. Each applies from its sequence number up to the next one in the list.
+pub(crate) type ReplyOwners = Vec<(Sequence, Option<Owner>)>;
+
+impl Session {
+    /// Returns an empty list if no reply has an owner.
+    pub(crate) fn reply_owners(&self) -> ReplyOwners {
+        let mut owners = ReplyOwners::new();
+        for cached in self.replies.iter() {
+            if owners.last().map_or(&None, |(_, owner)| owner) != &cached.owner {
+                owners.push((cached.sequence, cached.owner.clone()));
+            }
+        }
+        owners
+    }
+
+    pub(crate) fn set_reply_owners(&mut self, owners: ReplyOwners) {
+        for cached in self.replies.iter_mut() {
+            let count = owners.partition_point(|(first, _)| *first <= cached.sequence);
+            cached.owner = owners[..count].last().and_then(|(_, owner)| owner.clone());
+        }
+    }
+}
+
+impl Sessions {
+    /// Sets the owners of the replies of a session that a takeover has just imported.
+    pub(crate) fn adopt_reply_owners(&mut self, id: SessionId, owners: ReplyOwners) {
+        if let Some(session) = self.open.get_mut(&id) {
+            session.set_reply_owners(owners);
+            self.dirty.insert(id);
+        }
+    }
+
+    /// Returns whether a request has a reply whose owner is unknown.
+    pub(crate) fn is_unowned(&self, key: &IdempotencyKey) -> bool {
+        let cached = self.open.get(&key.session).and_then(|it| it.replies.get(key.sequence));
+        cached.is_some_and(|it| it.owner.is_none())
+    }
+
+    pub(crate) fn unowned_replies(&self) -> u64 {
+        let replies = self.open.values().flat_map(|session| session.replies.iter());
+        replies.filter(|cached| cached.owner.is_none()).count() as u64
+    }
+
+    /// Replaces the replies within `scope`. Their sessions count as used, so that a takeover copies them again.
+    pub(crate) fn replace_replies(&mut self, scope: &Owner, now: TimeMs, replace: &dyn Fn(&mut Reply)) {
+        for (id, session) in &mut self.open {
+            let (before, is_idle) = (session.bytes, super::is_idle(session, now));
+            for cached in session.replies.iter_mut() {
+                if cached.owner.as_ref().is_some_and(|owner| owner.is_within(scope)) {
+                    session.bytes = session
+                        .bytes
+                        .saturating_sub(reply_bytes(&cached.reply, cached.has_request()));
+                    replace(&mut cached.reply);
+                    cached.owner = Some(Owner::PURGED);
+                    session.bytes += reply_bytes(&cached.reply, cached.has_request());
+                    session.used = if is_idle { session.used } else { now };
+                    self.dirty.insert(*id);
+                }
+            }
+            self.bytes = self.bytes - before + session.bytes;
+        }
+        self.evict_excess();
+    }
+}
