@@ -79,6 +79,10 @@ impl Dispatch {
         }
     }
 
+    pub(super) fn set_in_flight_max(&mut self, in_flight_max: usize) {
+        self.in_flight_max = in_flight_max;
+    }
+
     pub(super) fn offer(&mut self, payloads: Vec<Payload>) {
         self.waiting.extend(payloads);
     }

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use client::Claimed;
 use client::wire::frames::Claim;
 use client::wire::{ApplicationInfo, Code};
-use client::{Claimed, Client};
 use environment::{Environment, Instant};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -19,6 +19,7 @@ use super::dispatch::{Dispatch, Next, Remainder};
 use super::reading::{self, Batch, Reading, display_name, has_table_extension};
 use super::report::Report;
 use super::selection::Selection;
+use super::sender::Sender;
 use crate::cli::connection::{explain, reason};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::interrupt::Interrupts;
@@ -55,7 +56,7 @@ enum Event {
 
 struct Run<'a> {
     arguments: &'a Arguments,
-    client: Client,
+    sender: Sender,
     dispatch: Dispatch,
     report: Report,
     /// The first reason to end the run early.
@@ -93,7 +94,7 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     }
     let mut run = Run {
         arguments,
-        client: arguments.cluster.client(environment)?,
+        sender: Sender::new(&arguments.cluster, environment)?,
         dispatch: Dispatch::new(selection, arguments.session, arguments.in_flight.into()),
         report: Report::new(arguments.rejects.as_deref())?,
         end: None,
@@ -175,22 +176,21 @@ impl Run<'_> {
     ) {
         let progress = Progress::new(reading.bytes_total, self.arguments.cluster.json);
         let mut in_flight = FuturesUnordered::new();
+        if self.arguments.session.is_some() {
+            // The run continues in its earlier session, but has to choose a protocol.
+            self.open_session(interrupts, environment).await;
+        }
         loop {
-            if self.dispatch.wants_session() {
-                let client = self.client.clone();
-                futures::select_biased! {
-                    () = interrupts.next().fuse() => self.stop(End::Interrupted),
-                    opened = client.open_session().fuse() => match opened {
-                        Ok(session) => self.dispatch.opened(session),
-                        Err(error) => self.stop(End::Lost(explain(error))),
-                    },
-                }
+            if self.dispatch.wants_session()
+                && let Some(session) = self.open_session(interrupts, environment).await
+            {
+                self.dispatch.opened(session);
             }
             while let Some(next) = self.dispatch.next() {
                 match next {
                     Next::Send(key, payload) => {
                         self.report.summary.sent += 1;
-                        in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
+                        in_flight.push(submit(self.sender.clone(), self.arguments, key, payload));
                     }
                     Next::Reject(line, invalid) => {
                         let written = self.report.not_sent(line, invalid);
@@ -233,6 +233,25 @@ impl Run<'_> {
         self.report.summary.unknown += in_flight.len() as u64;
         self.dispatch.abandon();
         progress.clear();
+    }
+
+    /// Opens a session, or stops the run.
+    async fn open_session(&mut self, interrupts: &mut Interrupts, environment: &Environment) -> Option<u64> {
+        let opened = futures::select_biased! {
+            () = interrupts.next().fuse() => Err(End::Interrupted),
+            opened = self.sender.open_session(environment).fuse() => opened.map_err(|error| End::Lost(explain(error))),
+        };
+        if self.sender.uses_follower {
+            self.dispatch.set_in_flight_max(1);
+            if !self.arguments.cluster.json {
+                output::progress(
+                    "warning: the leader is unreachable, so a follower forwards the commands one at a time",
+                );
+            }
+        } else {
+            self.dispatch.set_in_flight_max(self.arguments.in_flight.into());
+        }
+        opened.map_err(|end| self.stop(end)).ok()
     }
 
     fn interrupted(&mut self, in_flight: usize) {
@@ -314,7 +333,7 @@ impl Run<'_> {
 
     fn conclude(mut self, path: &Path, elapsed: std::time::Duration) -> anyhow::Result<()> {
         let rest = self.dispatch.remainder(self.is_read);
-        self.report.summary.retried = self.client.counts().retries;
+        self.report.summary.retried = self.sender.client.counts().retries;
         self.report.summary.go_on = rest.as_ref().map(Remainder::flags);
         self.report.show(elapsed, self.arguments.cluster.json)?;
         let summary = &self.report.summary;
@@ -374,11 +393,8 @@ fn resume_instructions(rest: &Remainder) -> String {
     }
 }
 
-async fn submit(client: Client, arguments: &Arguments, key: Claim, payload: Bytes) -> Line {
-    let (app, command, version) = (&arguments.app, &arguments.command, arguments.payload_version);
-    let result = client
-        .submit_with_key(key, app, command, version, payload.clone())
-        .await;
+async fn submit(sender: Sender, arguments: &Arguments, key: Claim, payload: Bytes) -> Line {
+    let result = sender.submit(arguments, key, payload.clone()).await;
     Line {
         number: key.sequence,
         payload,

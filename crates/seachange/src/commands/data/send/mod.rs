@@ -7,6 +7,7 @@ mod pipe;
 pub(crate) mod reading;
 mod report;
 pub(crate) mod selection;
+mod sender;
 mod trace;
 
 use std::fs::File;
@@ -23,6 +24,7 @@ use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use blobs::BlobArgument;
 use selection::Selection;
+use sender::Sender;
 
 /// Flags of `send`.
 #[derive(Debug, clap::Args)]
@@ -100,7 +102,7 @@ impl Arguments {
     }
 
     async fn send_one(self, environment: &Environment) -> anyhow::Result<()> {
-        let client = self.cluster.client(environment)?;
+        let mut sender = Sender::new(&self.cluster, environment)?;
         let payload = match &self.bytes {
             Some(path) => read_bytes(path, COMMAND_BYTES_MAX)?,
             None if !self.blob.is_empty() => {
@@ -110,10 +112,9 @@ impl Arguments {
                     .await?
                     .into_bytes()
             }
-            None => self.payload.unwrap_or_default().into_bytes(),
+            None => self.payload.clone().unwrap_or_default().into_bytes(),
         };
-        let sent = client.submit(&self.app, &self.command, self.payload_version, payload);
-        let reply = sent.await?;
+        let reply = sender.submit_one(&self, payload.into(), environment).await?;
         if self.cluster.json {
             output::json(&reply)?;
         } else if reply.outcome == CommandOutcome::Applied && !reply.reply.is_empty() {
