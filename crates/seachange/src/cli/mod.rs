@@ -14,6 +14,7 @@ pub(crate) mod output_file;
 pub(crate) mod scratch;
 pub mod secret_file;
 pub mod style;
+pub(crate) mod waiter;
 
 pub use server::config::{home, quantity};
 pub use server::log;

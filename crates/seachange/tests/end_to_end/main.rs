@@ -30,6 +30,7 @@ mod imports;
 mod kafka;
 mod killed;
 mod load;
+mod lost_contact;
 mod lost_voter;
 mod members;
 mod migrate;

@@ -133,19 +133,40 @@ pub fn explain_plan(error: client::Error) -> CliError {
 /// in the log, so it continues without this client.
 #[must_use]
 pub fn contact_lost(change: u64, error: client::Error) -> CliError {
-    let cause = reason(&error);
-    let stopped = explain(error);
-    match stopped.exit {
-        Exit::Unreachable | Exit::OutcomeUnknown => {
-            let what = format!(
-                "change {change} is planned, and continues as long as a majority of the voters is running, but \
-                     its progress is currently unknown: {cause}"
-            );
-            let remedy = format!("To check it, run: seachange change watch {change}");
-            CliError::new(Exit::OutcomeUnknown, what, remedy)
-        }
-        Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => stopped,
+    if !is_contact_lost(&error) {
+        return explain(error);
     }
+    let check = format!("seachange change watch {change}");
+    progress_unknown(&change_continues(change), &check, &lost_cause(&error))
+}
+
+/// Returns the clause that reports a change as accepted.
+#[must_use]
+pub fn change_continues(change: u64) -> String {
+    format!("change {change} is planned, and continues as long as a majority of the voters is running")
+}
+
+/// Returns whether a request failed because no node could serve it, or because its response was lost.
+#[must_use]
+pub fn is_contact_lost(error: &client::Error) -> bool {
+    matches!(explain(error.clone()).exit, Exit::Unreachable | Exit::OutcomeUnknown)
+}
+
+/// Like [`reason`], for a request that follows an accepted one. It omits the message of an unavailable node, whose
+/// statement that nothing was done applies only to the later request.
+#[must_use]
+pub fn lost_cause(error: &client::Error) -> String {
+    match error.response_code() {
+        Some(code) if is_contact_lost(error) => format!("a node responded, but cannot serve requests ({code})"),
+        Some(_) | None => reason(error),
+    }
+}
+
+/// Returns the error of a command that cannot follow its accepted request. The command `check` shows the outcome.
+#[must_use]
+pub fn progress_unknown(accepted: &str, check: &str, cause: &str) -> CliError {
+    let what = format!("{accepted}, but its progress is currently unknown: {cause}");
+    CliError::new(Exit::OutcomeUnknown, what, format!("To check it, run: {check}"))
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::{dry_run, repeated, trial};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 
 /// Flags of `app install`.
 #[derive(Debug, clap::Args)]
@@ -293,11 +294,13 @@ async fn conclude(
         .filter(|_| !is_replacement || change.stage.is_final())
         .map_or_else(String::new, |index| format!(", since index {index}"));
     output::line(format!("{} version {} is active{at}", change.application, change.to))?;
-    let open = if is_replacement && let Some(id) = admin.app(&change.application).await?.reversible {
-        Some(admin.change(id).await?)
-    } else {
-        None
-    };
+    let mut open = None;
+    if is_replacement {
+        let waiter = Waiter::change(admin, environment, change.id).await;
+        if let Some(id) = waiter.read(|| admin.app(&change.application)).await?.reversible {
+            open = Some(waiter.read(|| admin.change(id)).await?);
+        }
+    }
     let change = open.as_ref().unwrap_or(change);
     if change.stage == Stage::Switched && change.from.is_some() {
         let id = change.id;

@@ -5,6 +5,7 @@ use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
+use crate::cli::waiter::Waiter;
 use crate::cli::{confirmation, output};
 
 /// Flags of `app remove`.
@@ -90,10 +91,15 @@ impl PurgeArguments {
             return Err(CliError::usage(what, "To confirm, add --permanent.").into());
         }
         let admin = self.cluster.admin(&environment)?;
+        let (accepted, check) = ("the purge has started".to_owned(), "seachange app list".to_owned());
+        let waiter = Waiter::start(&admin, &environment, accepted, check).await;
         let mut steps = 0_u64;
         loop {
             steps += 1;
-            let purged = admin.purge_with_warnings(&self.app, self.table.as_deref()).await?;
+            let purged = match admin.purge_with_warnings(&self.app, self.table.as_deref()).await {
+                Err(error) if steps > 1 => return Err(waiter.explain(error)),
+                result => result?,
+            };
             if !purged.gone {
                 continue;
             }

@@ -12,6 +12,7 @@ use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 
 /// Rehearses a version, prints the results, and aborts the upgrade.
 ///
@@ -50,7 +51,9 @@ pub(super) async fn run(
     let reason = Some("it was only to be rehearsed".to_owned());
     let aborted = admin.abort(id, reason).await;
     let change = seen?;
-    aborted?;
+    if let Err(error) = aborted {
+        return Err(Waiter::change(admin, environment, id).await.explain(error));
+    }
     let Some(rehearsal) = &change.rehearsal else {
         return Err(CliError::failed(format!("change {id} was not rehearsed"), "").into());
     };

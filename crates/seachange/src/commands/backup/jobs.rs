@@ -12,6 +12,7 @@ use serde_json::json;
 use super::progress::Reporter;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
+use crate::cli::waiter::Waiter;
 use crate::cli::{compat, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,8 +30,17 @@ impl Arguments {
     pub(super) async fn run(self, job: BackupJob, environment: &Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(environment)?;
         let losses = admin.health().await?.overview.backup.unwrap_or_default().losses;
-        finish(&admin, job, Reporter::new(environment, self.cluster.json), environment).await?;
-        let report = admin.health().await?;
+        let (accepted, check) = ("the job was requested".to_owned(), "seachange status".to_owned());
+        let waiter = Waiter::start(&admin, environment, accepted, check).await;
+        finish(
+            &admin,
+            &waiter,
+            job,
+            Reporter::new(environment, self.cluster.json),
+            environment,
+        )
+        .await?;
+        let report = waiter.read(|| admin.health()).await?;
         let is_damage = |code| matches!(code, HealthCode::BackupDamaged | HealthCode::TieringDamaged);
         let damage: Vec<_> = report
             .findings
@@ -62,7 +72,13 @@ async fn request(admin: &Admin, job: BackupJob) -> Result<BackupJobs, client::Er
     }
 }
 
-async fn finish(admin: &Admin, job: BackupJob, reporter: Reporter, environment: &Environment) -> anyhow::Result<()> {
+async fn finish(
+    admin: &Admin,
+    waiter: &Waiter,
+    job: BackupJob,
+    reporter: Reporter,
+    environment: &Environment,
+) -> anyhow::Result<()> {
     let is_pending = |jobs: &BackupJobs| match job {
         BackupJob::Snapshot => jobs.snapshot,
         BackupJob::Scrub => jobs.scrub,
@@ -94,12 +110,12 @@ async fn finish(admin: &Admin, job: BackupJob, reporter: Reporter, environment: 
             (Some(_), Some(_)) => {}
         }
         environment.sleep(POLL_INTERVAL).await;
-        let current = admin.backup_jobs().await?;
+        let current = waiter.read(|| admin.backup_jobs()).await?;
         // A request is held only in the leader's memory.
         jobs = if current.runner == jobs.runner {
             current
         } else {
-            request(admin, job).await?
+            request(admin, job).await.map_err(|error| waiter.explain(error))?
         };
     }
     Ok(())

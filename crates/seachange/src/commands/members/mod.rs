@@ -13,6 +13,7 @@ use environment::Environment;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 
 /// The poll interval while waiting for a membership change.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -312,6 +313,10 @@ fn admin_of(admin: &Admin, member: &Member) -> Result<Admin, CliError> {
     admin.map_err(|error| CliError::failed(error.to_string(), ""))
 }
 
+async fn wait_for_members(admin: &Admin, environment: &Environment, accepted: String) -> Waiter {
+    Waiter::start(admin, environment, accepted, "seachange members list".to_owned()).await
+}
+
 async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = admin.members().await?;
@@ -325,6 +330,8 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
         let what = format!("{name}, node {}, is a learner", learner.node);
         return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
     }
+    let accepted = format!("{name} becomes a voter once it has joined and caught up");
+    let waiter = wait_for_members(&admin, environment, accepted).await;
     let leader = list.members.iter().find(|member| member.leader);
     let to_join = leader.or(list.members.first());
     if let Some(member) = to_join.filter(|_| !list.members.iter().any(|member| member.name == name)) {
@@ -344,7 +351,7 @@ waiting until it is a voter"
         ));
     }
     loop {
-        let list = admin.members().await?;
+        let list = waiter.read(|| admin.members()).await?;
         if let Some(member) = list.members.iter().find(is_voter) {
             return cluster.print(member, format!("{name} is a voter"));
         }
@@ -358,9 +365,10 @@ async fn transfer_leadership(name: &str, cluster: &ClusterFlags, environment: &E
         lead: Some(true),
         ..MemberRequest::default()
     };
+    let waiter = wait_for_members(&admin, environment, format!("the transfer to {name} was requested")).await;
     admin.update_member(name, &lead).await?;
     for _ in 0..POLLS_MAX {
-        let list = admin.members().await?;
+        let list = waiter.read(|| admin.members()).await?;
         let member = find_member(&list.members, name)?;
         if member.leader {
             return cluster.print(member, format!("{name} is the leader"));
@@ -403,8 +411,9 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
         let member = updated(find_member(&before, name)?);
         return cluster.print(&member, format!("{name} is no longer drained"));
     }
+    let waiter = wait_for_members(&admin, environment, format!("the drain of {name} was accepted")).await;
     for _ in 0..POLLS_MAX {
-        let list = admin.members().await?;
+        let list = waiter.read(|| admin.members()).await?;
         let member = find_member(&list.members, name)?;
         if list.leader.is_some() && !member.leader {
             let message = if member.voter && voters == 2 {
@@ -424,7 +433,7 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
         }
         environment.sleep(POLL_INTERVAL).await;
     }
-    set_drained(false).await?;
+    set_drained(false).await.map_err(|error| waiter.explain(error))?;
     let what = format!("cannot drain {name}: no other voter took over as leader, so the drain was cancelled");
     Err(CliError::failed(what, "Run seachange status to check the other voters.").into())
 }
@@ -462,12 +471,14 @@ times their stored size. `seachange status` shows that size.",
         return fault_tolerance::show(&tolerance, cluster.json);
     }
     let id = admin.change_members(&request).await?.change;
-    // Poll a member that remains, because a removed member never learns that the change has ended.
+    // Prefer the members that remain, because a removed member never learns that the change has ended.
     let stays = |member: &&Member| request.voters.iter().any(|name| is_named(member, name));
-    let admin = match members.iter().find(stays) {
-        Some(member) => admin_of(&admin, member)?,
-        None => admin,
+    let remaining = members.iter().filter(stays).map(|member| member.http_address.clone());
+    let preferred = ClusterFlags {
+        at: remaining.chain(cluster.at.iter().cloned()).collect(),
+        ..cluster.clone()
     };
+    let admin = preferred.admin(environment).unwrap_or(admin).here();
     let change = wait_for_change(&admin, environment, id).await?;
     let summary = summarize(&members, &request);
     if change.stage == Stage::Aborted {
@@ -518,17 +529,13 @@ fn summarize(members: &[Member], request: &MembersRequest) -> String {
 
 /// Waits for a change to end, and returns it. After a timeout, returns its current state.
 async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
+    let waiter = Waiter::local_change(admin, environment, id).await;
     let mut polls = 0;
     loop {
-        let changes = admin.all_changes().await?.changes;
-        let found = changes.into_iter().find(|change| change.id == id);
-        if let Some(change) = found.filter(|change| change.stage.is_final() || polls >= POLLS_MAX) {
+        let change = waiter.find_change(admin, id).await?;
+        if change.stage.is_final() || polls >= POLLS_MAX {
             return Ok(change);
         }
-        anyhow::ensure!(
-            polls <= POLLS_MAX,
-            "change {id} was not found: see seachange change list"
-        );
         polls += 1;
         environment.sleep(POLL_INTERVAL).await;
     }

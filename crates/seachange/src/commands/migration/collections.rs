@@ -10,6 +10,7 @@ use machine::DOCUMENTS;
 
 use super::POLL_INTERVAL;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 
 /// The maximum wait for one change.
 const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -38,10 +39,11 @@ pub(crate) async fn wait_for_change(admin: &Admin, environment: &Environment) ->
         return false;
     };
     output::progress(format!("waiting for change {id} of the collections"));
+    let waiter = Waiter::change(admin, environment, id).await;
     let deadline = environment.clock.now() + WAIT_MAX;
     while environment.clock.now() < deadline {
         environment.sleep(POLL_INTERVAL).await;
-        match admin.change(id).await {
+        match waiter.read(|| admin.change(id)).await {
             Ok(change) if change.stage.is_final() => return true,
             Ok(_) => {}
             Err(_) => break,

@@ -14,6 +14,7 @@ use super::{BothArguments, OneArguments, POLL_INTERVAL, ResumeArguments, show};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output::{self, Progress};
+use crate::cli::waiter::Waiter;
 
 /// The maximum wait for the result of retrying a blocked migration.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
@@ -61,11 +62,12 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
         let has_progress = !is_blocked && (!was_stuck || has_passed_stuck_rows(&before, now));
         has_progress || show::is_stuck(now) || now.stage.is_final() || now.paused
     };
+    let waiter = waiter_for(&admin, id, environment).await;
     let deadline = environment.clock.now() + RETRY_TIME_MAX;
-    let mut details = show::fetch(&admin, id).await?;
+    let mut details = waiter.read(|| admin.migration_status(id)).await?;
     while retries && !has_result(&details) && environment.clock.now() < deadline {
         environment.sleep(POLL_INTERVAL / 4).await;
-        details = show::fetch(&admin, id).await?;
+        details = waiter.read(|| admin.migration_status(id)).await?;
     }
     if rescans {
         details = wait_for_copy(&admin, id, cluster, environment).await?;
@@ -182,6 +184,11 @@ pub(super) async fn notify_source(
     Ok(())
 }
 
+async fn waiter_for(admin: &Admin, id: u64, environment: &Environment) -> Waiter {
+    let accepted = format!("migration {id} continues in the cluster");
+    Waiter::start(admin, environment, accepted, format!("seachange migrate show {id}")).await
+}
+
 /// Waits until a migration has copied and verified the existing rows, has ended, or needs an operator.
 pub(super) async fn wait_for_copy(
     admin: &Admin,
@@ -190,9 +197,10 @@ pub(super) async fn wait_for_copy(
     environment: &Environment,
 ) -> anyhow::Result<MigrationStatus> {
     let progress = Progress::new(None, cluster.json);
+    let waiter = waiter_for(admin, id, environment).await;
     let mut interval = POLL_INTERVAL / 8;
     loop {
-        let details = show::fetch(admin, id).await?;
+        let details = waiter.read(|| admin.migration_status(id)).await?;
         let records = details
             .streams
             .iter()

@@ -17,6 +17,7 @@ use super::switch::{REPORTED, TakeoverFlags, find_takeover, last_takeover, show,
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 
 /// The time after which the command reports that it is still waiting, or that the cluster does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -110,13 +111,14 @@ async fn poll<T>(
     result: impl Fn(LineageRecord) -> Option<T>,
 ) -> anyhow::Result<T> {
     let clock = &environment.clock;
-    let (started, mut responded, mut notice) = (clock.now(), clock.now(), Some(notice));
+    let (accepted, check) = ("the request was accepted".to_owned(), "seachange status".to_owned());
+    let waiter = Waiter::start(admin, environment, accepted, check)
+        .await
+        .with_patience(SILENCE_MAX);
+    let (started, mut notice) = (clock.now(), Some(notice));
     loop {
-        match admin.lineage().await.map(&result) {
-            Ok(Some(value)) => return Ok(value),
-            Ok(None) => responded = clock.now(),
-            Err(error) if clock.now() - responded >= SILENCE_MAX => return Err(error.into()),
-            Err(_) => {}
+        if let Some(value) = result(waiter.read(|| admin.lineage()).await?) {
+            return Ok(value);
         }
         if let Some(notice) = notice.take_if(|_| clock.now() - started >= SILENCE_MAX) {
             output::progress(notice);

@@ -12,6 +12,7 @@ use crate::cli::connection::{ClusterFlags, address};
 use crate::cli::exit::CliError;
 use crate::cli::output::{self, Progress};
 use crate::cli::quantity::seconds_within;
+use crate::cli::waiter::Waiter;
 
 /// The maximum wait for reverse replication to catch up before switching back.
 const REVERSE_SYNC_TIME_MAX: Duration = Duration::from_secs(5);
@@ -208,19 +209,15 @@ pub(super) async fn wait(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let clock = &environment.clock;
-    let (mut stopped_since, mut silent_since, mut has_warned) = (None, clock.now(), false);
+    let waiter = Waiter::local_change(admin, environment, id)
+        .await
+        .with_patience(SILENCE_MAX);
+    let takeovers = || async move { admin.takeovers().await.map(|list| list.takeovers) };
+    let select = |all: Vec<TakeoverRecord>| all.into_iter().find(|one| one.id == id);
+    let (mut stopped_since, mut has_warned) = (None, false);
     let progress = Progress::new(None, cluster.json);
     loop {
-        // A node that has just started may not know about the takeover yet.
-        let found = match find_takeover(admin, id).await {
-            Ok(found) => found,
-            Err(error) if clock.now() - silent_since >= SILENCE_MAX => return Err(error),
-            Err(_) => {
-                environment.sleep(POLL_INTERVAL).await;
-                continue;
-            }
-        };
-        silent_since = clock.now();
+        let found = waiter.find(takeovers, select).await?;
         progress.show(0, || output::one_line(&found.last).into_owned());
         match found.stage {
             Stage::Preparing | Stage::Ready => {

@@ -14,6 +14,7 @@ use super::Target;
 use super::difference::{Difference, is_lower};
 use super::file::{invalid, read_text};
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 use crate::commands::documents::api::Collection;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -87,8 +88,14 @@ pub(super) async fn compare<'a>(
     }
     let mut reported = BTreeSet::from_iter(difference.warnings.clone());
     Ok(difference.with_work(async move {
+        let (accepted, check) = (
+            format!("the change of collection {name} was sent"),
+            "seachange diff".to_owned(),
+        );
+        let waiter = Waiter::start(&collection.admin, target.environment, accepted, check).await;
         loop {
-            let response = collection.set_rules(body.clone(), shortens_expiry).await?;
+            let response = collection.set_rules(body.clone(), shortens_expiry).await;
+            let response = response.map_err(|error| waiter.explain(error))?;
             // The dry run cannot see the documents of a dropped collection, for example.
             for warning in response.json::<Findings>()?.warnings {
                 if reported.insert(warning.clone()) {

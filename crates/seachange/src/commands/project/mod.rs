@@ -23,6 +23,7 @@ use self::difference::{Difference, Status};
 use self::file::Project;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
+use crate::cli::waiter::Waiter;
 use crate::cli::{home, output};
 use crate::commands::apps::change_progress::{OutputMode, Watch};
 
@@ -210,6 +211,8 @@ impl ApplyArguments {
             }
         }
         self.project.require_unblocked(differences)?;
+        let (accepted, check) = ("apply has started".to_owned(), "seachange diff".to_owned());
+        let waiter = Waiter::start(&target.admin, target.environment, accepted, check).await;
         for difference in differences {
             let Some(work) = difference.work.take() else { continue };
             let subject = format!("{} {}", difference.kind, difference.name);
@@ -224,7 +227,8 @@ impl ApplyArguments {
             };
             timeout(target.environment, self.wait, pin!(work))
                 .await
-                .map_err(late)??;
+                .map_err(late)?
+                .map_err(|error| waiter.explain(error))?;
             difference.status = Status::Applied;
             if !self.project.cluster.json {
                 output::line(format!("applied: {subject}"))?;

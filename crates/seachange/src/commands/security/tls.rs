@@ -13,6 +13,7 @@ use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
+use crate::cli::waiter::Waiter;
 use crate::cli::{compat, home, output};
 use crate::commands::cluster::health;
 
@@ -165,14 +166,12 @@ impl ChangeArguments {
 
 /// Waits until a change takes effect or ends, and prints its blockers in the meantime.
 async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
+    let waiter = Waiter::local_change(admin, environment, id).await;
     let mut reported = BTreeSet::new();
     let shows_from = environment.clock.now() + BLOCKER_DELAY;
     let mut next_countdown = shows_from;
     loop {
-        let all = admin.all_changes().await?;
-        let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
-            return Err(CliError::failed(format!("change {id} is no longer retained"), "").into());
-        };
+        let change = waiter.find_change(admin, id).await?;
         if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
             return Ok(change);
         }

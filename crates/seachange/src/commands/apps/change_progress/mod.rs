@@ -16,6 +16,7 @@ use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 use crate::cli::output::{self, Panel};
 use crate::cli::style::paint_error;
+use crate::cli::waiter::Waiter;
 use crate::commands::cluster::health;
 
 /// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
@@ -120,6 +121,7 @@ impl Watch {
         change: u64,
         done: impl Fn(&ChangeRecord) -> bool,
     ) -> anyhow::Result<ChangeRecord> {
+        let waiter = Waiter::change(admin, &self.environment, change).await;
         let mut records = admin.watch_change(change);
         let mut may_explain_pause = self.output_mode == OutputMode::Lines;
         // A node at its connection limit accepts no watch, so poll until the first record has arrived.
@@ -128,11 +130,11 @@ impl Watch {
             let next = match timeout(&self.environment, BLOCKER_DELAY, records.next()).await {
                 Ok(next) => {
                     is_polling = false;
-                    next.map_err(|error| self.stopped(change, error))?
+                    next.map_err(|error| self.stopped(&waiter, error))?
                 }
                 Err(TimedOut) => 'poll: {
                     let now = admin.change(change).await;
-                    let now = now.map_err(|error| self.stopped(change, error))?;
+                    let now = now.map_err(|error| self.stopped(&waiter, error))?;
                     if is_polling && (done(&now) || now.stage.is_final()) {
                         break 'poll Some(now);
                     }
@@ -154,7 +156,7 @@ impl Watch {
                     {
                         continue 'records;
                     }
-                    records.next().await.map_err(|error| self.stopped(change, error))?
+                    records.next().await.map_err(|error| self.stopped(&waiter, error))?
                 }
             };
             let Some(record) = next else { break };
@@ -183,11 +185,11 @@ impl Watch {
         }
     }
 
-    fn stopped(&self, change: u64, error: client::Error) -> CliError {
+    fn stopped(&self, waiter: &Waiter, error: client::Error) -> anyhow::Error {
         if self.is_known {
-            contact_lost(change, error)
+            waiter.explain(error)
         } else {
-            explain(error)
+            explain(error).into()
         }
     }
 

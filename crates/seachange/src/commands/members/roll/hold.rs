@@ -3,6 +3,7 @@
 use client::Admin;
 use client::wire::{Code, Member};
 use environment::{Environment, Instant};
+use server::operator::explanation::lost_cause;
 
 use super::POLL_INTERVAL;
 use crate::cli::connection::explain;
@@ -38,7 +39,7 @@ pub(super) async fn hold_through(
             Err(error) if matches!(error.code(), Code::PermissionDenied | Code::Unauthenticated) => {
                 return Err(explain(error).into());
             }
-            Err(error) => error.to_string(),
+            Err(error) => lost_cause(&error),
         };
         anyhow::ensure!(environment.clock.now() < deadline, "cannot hold the level: {problem}");
         environment.sleep(POLL_INTERVAL).await;

@@ -17,6 +17,7 @@ use serde_json::json;
 use crate::cli::connection::{self, ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
+use crate::cli::waiter::cause_if_lost;
 use crate::cli::{output, quantity};
 use crate::commands::cluster::status;
 use versions::ExpectedVersion;
@@ -283,7 +284,7 @@ impl Roll {
                     continue;
                 }
                 Ok(problems) => problems.join("; "),
-                Err(error) => format!("{error:#}"),
+                Err(error) => cause_if_lost(&error).unwrap_or_else(|| format!("{error:#}")),
             };
             healthy_checks = 0;
             self.pause(&mut wait, &format!("the cluster is not healthy: {problems}"))
@@ -380,7 +381,9 @@ impl Roll {
                 Setting::RollingSince.name()
             )
         };
-        CliError::failed(format!("{error:#}"), remedy).into()
+        // Once the members are selected, some of them may have been restarted.
+        let lost = cause_if_lost(error).filter(|_| self.pending.is_some());
+        CliError::failed(lost.unwrap_or_else(|| format!("{error:#}")), remedy).into()
     }
 }
 

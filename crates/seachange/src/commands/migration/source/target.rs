@@ -14,6 +14,7 @@ use super::super::export::reader::TableReader;
 use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 use crate::commands::apps::active_version;
 use crate::commands::data::payloads::Types;
 
@@ -110,10 +111,16 @@ async fn put_collection(
     let body = rules.map(serde_json::to_vec).transpose()?.unwrap_or_default();
     let request = HttpRequest::put(format!("/v1/collections/{}", client::escape(name)), body);
     let request = request.header("content-type", "application/json");
+    let accepted = format!("no row was imported; the change of collection {name:?} was accepted");
+    let waiter = Waiter::start(admin, environment, accepted, "seachange change list".to_owned()).await;
+    let mut is_accepted = false;
     loop {
         match admin.http().send(&request).await {
             Ok(response) if response.json::<CollectionChanged>()?.done => return Ok(()),
-            Ok(_) => environment.sleep(POLL_INTERVAL).await,
+            Ok(_) => {
+                is_accepted = true;
+                environment.sleep(POLL_INTERVAL).await;
+            }
             Err(error) => {
                 let mut error = explain(error);
                 error.what = format!("cannot prepare collection {name:?}: {}", error.what);
@@ -123,7 +130,11 @@ async fn put_collection(
                         request.path
                     );
                 }
-                return Err(error.into());
+                return Err(if is_accepted {
+                    waiter.explain(error)
+                } else {
+                    error.into()
+                });
             }
         }
     }
