@@ -12,8 +12,8 @@ use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::{
-    CallOutcome, ChangeId, Decision, ImportRows, ImportedRow, Index, MigrationTable, Misuse, Outcome, Reply,
-    RequestView, RowViolation, Stop, TRANSFORM, TableProgress, Trap, Unconverted, refused,
+    CallOutcome, ChangeId, Decision, Feature, ImportRows, ImportedRow, Index, MigrationTable, Misuse, Outcome,
+    PlanMigration, Reply, RequestView, RowViolation, Stop, TRANSFORM, TableProgress, Trap, Unconverted, refused,
 };
 
 /// Returns the message for an outcome that did not import its row.
@@ -62,9 +62,9 @@ impl Machine {
         let found = migration.filter(|migration| !migration.paused).and_then(|migration| {
             let progress = migration.tables.get(position).filter(is_next)?;
             let tables = Tables::of(&catalog, &migration.plan.application)?;
-            Some((migration.plan.tables.get(position)?, progress, tables))
+            Some((&migration.plan, migration.plan.tables.get(position)?, progress, tables))
         });
-        let Some((spec, progress, tables)) = found else {
+        let Some((plan, spec, progress, tables)) = found else {
             let reason = format!(
                 "the row batch for migration {} is stale: the migration has changed since the batch was proposed",
                 request.change
@@ -76,7 +76,7 @@ impl Machine {
         for (position, row) in request.rows.iter().enumerate() {
             let taken = match progress.skip.take_if(|key| *key == row.key) {
                 Some(_) => Ok(ImportResult::LeftOut),
-                None => self.import_row(index, position, &tables, spec, row, world)?,
+                None => self.import_row((index, position), &tables, plan, spec, row, world)?,
             };
             match taken {
                 Ok(ImportResult::Written) => progress.written += 1,
@@ -130,9 +130,9 @@ impl Machine {
     /// Imports one row. The inner error is the reason why it cannot be imported.
     fn import_row(
         &mut self,
-        index: Index,
-        position: usize,
+        (index, position): (Index, usize),
         tables: &Tables<'_>,
+        plan: &PlanMigration,
         spec: &MigrationTable,
         row: &ImportedRow,
         world: &mut World<'_>,
@@ -140,6 +140,10 @@ impl Machine {
         if !spec.command.is_empty() {
             return self.send_row(index, position, tables, spec, row, world);
         }
+        // An earlier row of the entry may have begun a check, which this row must update.
+        let catalog = self.catalog.clone();
+        let current = Tables::of(&catalog, &plan.application).filter(|_| catalog.has(Feature::CheckedImports));
+        let tables = current.as_ref().unwrap_or(tables);
         let origin = WriteOrigin {
             cause: WriteCause::Import,
             index,
@@ -152,7 +156,7 @@ impl Machine {
             world.converter,
             self.position.time,
         ));
-        let (taken, mut outcome) = match imports.import_row(spec, row) {
+        let (taken, mut outcome) = match imports.import_row(plan, spec, row) {
             Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
             Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
         };

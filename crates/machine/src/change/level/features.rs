@@ -200,6 +200,8 @@ features! {
         "a stopped migration lacks the source's timers and calls, and a reopened cluster has those from its cutover";
     /// A fenced cluster does not trim its streams, because the cluster that takes over would miss that.
     FencedTrims 5 "events that are trimmed during a cutover can return";
+    /// The rows of imports and migrations are checked against the row schema, and displace restored duplicates.
+    CheckedImports 5 "an import or a migration can store rows that the application cannot read, without reporting them";
 }
 
 #[cfg(test)]

@@ -41,6 +41,15 @@ impl Imports<'_> {
         })
     }
 
+    /// Fails if the active version could not read a row.
+    pub(crate) fn require_readable_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<(), Misuse> {
+        if !self.is_checked(table) {
+            return Ok(());
+        }
+        let image = self.as_written(table, key, image)?;
+        self.require_readable(table, key, &image.document, image.expires_at)
+    }
+
     /// Records in the catalog that a table's rows may expire.
     pub(crate) fn mark_expiring(&mut self, table: &str) {
         if let Some(id) = self.tables.id(table) {
@@ -68,6 +77,7 @@ impl Imports<'_> {
         self.reset_budgets();
         let image = self.as_written(table, key, image)?;
         self.put_copy(table, key, &image.document, UndeclaredFields::Replace)?;
+        self.check_later(table, key)?;
         if let Some(at) = image.expires_at {
             let (id, _) = self.tables.find(table)?;
             self.path

@@ -13,6 +13,7 @@ mod unmapping;
 use bytes::Bytes;
 
 use crate::command::buffer::RowId;
+use crate::command::checks::document_violation;
 use crate::command::expiry;
 use crate::command::indexes::NewDuplicate;
 use crate::command::move_groups::program_input;
@@ -21,7 +22,10 @@ use crate::command::tables::Tables;
 use crate::command::write_path::WritePath;
 use crate::migration::model::import::ImportResult;
 use crate::outcome::failure::UnmovedRow;
-use crate::{Cause, Feature, ImportedRow, MigrationTable, Misuse, TRANSFORM, TransformError, TransformFailure};
+use crate::{
+    Cause, Failure, FailureCode, Feature, ImportedRow, MigrationTable, Misuse, PlanMigration, TRANSFORM, TimeMs,
+    TransformError, TransformFailure,
+};
 
 pub(crate) use foreign::ForeignWrite;
 pub(crate) use groups::CopiedRow;
@@ -52,7 +56,12 @@ impl<'a> Imports<'a> {
         Ok(self.path.indexes.new_duplicates(&self.path.buffer))
     }
 
-    pub(crate) fn import_row(&mut self, spec: &MigrationTable, row: &ImportedRow) -> Result<ImportResult, Misuse> {
+    pub(crate) fn import_row(
+        &mut self,
+        plan: &PlanMigration,
+        spec: &MigrationTable,
+        row: &ImportedRow,
+    ) -> Result<ImportResult, Misuse> {
         let (table, key) = (spec.to.as_str(), &row.key[..]);
         let (id, shape) = self.tables.find(table)?;
         let document = match &row.document {
@@ -89,6 +98,12 @@ impl<'a> Imports<'a> {
                     UndeclaredFields::Replace
                 };
                 self.put_copy(table, key, &document, undeclared)?;
+                // Another cluster's own row is only reported, because that cluster may not be able to read it either.
+                if plan.from.is_empty() || (plan.since.is_none() && !spec.program.is_empty()) {
+                    self.require_readable(table, key, &document, until)?;
+                } else {
+                    self.check_later(table, key)?;
+                }
                 self.path.indexes.allow_imported_duplicates();
                 if let Some(until) = until {
                     self.path
@@ -140,6 +155,47 @@ impl<'a> Imports<'a> {
             }
             Err(misuse) => Err(misuse),
         }
+    }
+
+    /// Returns whether the rows that are imported into a table are checked.
+    fn is_checked(&self, table: &str) -> bool {
+        let (catalog, manifest) = (self.tables.catalog, &self.tables.version.manifest);
+        catalog.has(Feature::CheckedImports)
+            && catalog
+                .row_schema(&manifest.application, manifest.version, table)
+                .is_some()
+    }
+
+    /// Fails if the active version cannot read a document that is in its shape, and that has not expired.
+    fn require_readable(
+        &mut self,
+        table: &str,
+        key: &[u8],
+        document: &[u8],
+        until: Option<TimeMs>,
+    ) -> Result<(), Misuse> {
+        if !self.is_checked(table) || until.is_some_and(|at| at <= self.path.buffer.time) {
+            return Ok(());
+        }
+        let ((id, shape), reader) = (self.tables.find(table)?, self.tables.version);
+        let at = RowId::new(table, id, key);
+        let Some(reason) = document_violation(&mut self.path.buffer, reader, at, shape, document)? else {
+            return Ok(());
+        };
+        let text = format!(
+            "version {} cannot read it as a row of table {table}: {reason}",
+            reader.manifest.version
+        );
+        Err(Misuse::Failed(Failure::new(FailureCode::Misuse, text)))
+    }
+
+    /// Has a written row reported if the active version cannot read it when the writes are finished.
+    fn check_later(&mut self, table: &str, key: &[u8]) -> Result<(), Misuse> {
+        if self.is_checked(table) {
+            let (id, _) = self.tables.find(table)?;
+            self.path.checks.record_copy(RowId::new(table, id, key));
+        }
+        Ok(())
     }
 
     fn put_copy(

@@ -12,7 +12,9 @@ use crate::state::digested_rows::replace_row;
 use crate::state::effects::{Effects, Writes};
 use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::tables::model::timers::next_due;
-use crate::{EVENT_VERSION_FIRST, Feature, Machine, StateRead, StateTxn, StepStatus, Stop, TableId, TimeMs};
+use crate::{
+    EVENT_VERSION_FIRST, Feature, Machine, RowViolation, StateRead, StateTxn, StepStatus, Stop, TableId, TimeMs,
+};
 
 /// The granularity of a table's last-write time.
 const HOUR_MS: u64 = 3_600_000;
@@ -42,6 +44,8 @@ struct Updates {
     indexes: BTreeMap<TableId, ViolationDelta>,
     /// By the id of the table that stores the check.
     checks: BTreeMap<TableId, ViolationDelta>,
+    /// The copied rows that the active version cannot read, each with the id of its table.
+    unreadable: Vec<(TableId, RowViolation)>,
 }
 
 impl WritePath<'_> {
@@ -73,6 +77,7 @@ impl WritePath<'_> {
             moves: self.moves.take_deltas(),
             indexes: self.indexes.take_deltas(),
             checks: self.checks.take_deltas(),
+            unreadable: self.checks.take_unreadable(),
         })
     }
 }
@@ -87,7 +92,7 @@ impl Machine {
         txn: &mut dyn StateTxn,
     ) -> Result<(), Stop> {
         let PendingWrites { effects, updates } = writes;
-        let stages = origin.cause.stages();
+        let stages = origin.cause.stages(tables.catalog);
         debug_assert!(
             effects.events.is_empty() || matches!(origin.cause, WriteCause::Command(_)),
             "only commands emit events"
@@ -132,10 +137,12 @@ impl Machine {
                 self.emit(&stream, (Some(&key), &value), EVENT_VERSION_FIRST, txn);
             }
         }
-        match updates.take() {
-            Some(updates) => self.apply_updates(*updates, stages, &tables.version.manifest.application, txn),
-            None => Ok(()),
-        }
+        let Some(mut updates) = updates.take() else {
+            return Ok(());
+        };
+        let unreadable = std::mem::take(&mut updates.unreadable);
+        self.apply_updates(*updates, stages, &tables.version.manifest.application, txn)?;
+        self.record_unreadable_rows(tables, unreadable, txn)
     }
 
     fn apply_updates(

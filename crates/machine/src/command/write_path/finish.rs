@@ -33,6 +33,9 @@ impl WritePath<'_> {
         if stages.has(Stage::Displacement) {
             self.displace_duplicates()?;
         }
+        if stages.has(Stage::Readability) {
+            self.checks.check_copies(&mut self.buffer, &mut self.remainders)?;
+        }
         debug_assert!(
             !stages.has(Stage::Indexes) || !self.buffer.has_unindexed_rows(),
             "every stage indexes its own writes"

@@ -58,7 +58,7 @@ impl<'a> WritePath<'a> {
     ) -> Self {
         let mut path = WritePath::read_only(tables, state, converter, time, origin.index);
         path.buffer.allow_writes();
-        path.stages = origin.cause.stages();
+        path.stages = origin.cause.stages(tables.catalog);
         path
     }
 

@@ -1,6 +1,6 @@
 //! The causes of writes, and the stages that each of them runs.
 
-use crate::Index;
+use crate::{Catalog, Feature, Index};
 
 /// The reason for a set of writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +59,8 @@ pub(super) enum Stage {
     Steps,
     /// Displaces the restored values that violate a unique index of the upcoming version.
     Displacement,
+    /// Finds the copied rows that the active version cannot read. Below [`Feature::CheckedImports`], none is listed.
+    Readability,
     /// Refuses the writes if they add a duplicate to an enforced unique index.
     Uniqueness,
     /// Appends the changed rows to their tables' feeds.
@@ -96,17 +98,22 @@ impl<'n> WriteCause<'n> {
     /// Returns the stages that this cause runs. Levels 1 to 4 have the omissions below, so a correction requires a
     /// feature of a later level.
     #[inline]
-    pub(super) fn stages(self) -> Stages {
+    pub(super) fn stages(self, catalog: &Catalog) -> Stages {
         use Stage::{
-            Displacement, Feeds, IndexBudget, Indexes, Moves, Recreations, Steps, StoreRemoval, TableUse, Uniqueness,
+            Displacement, Feeds, IndexBudget, Indexes, Moves, Readability, Recreations, Steps, StoreRemoval, TableUse,
+            Uniqueness,
         };
         const COMMIT: Stages = Stages::NONE.with(&[Feeds, TableUse, Recreations, StoreRemoval]);
+        const COMMAND: Stages = COMMIT.with(&[Indexes, IndexBudget, Moves, Steps, Displacement, Uniqueness]);
         match self {
-            WriteCause::Command(_) | WriteCause::Expiry | WriteCause::Import => {
-                const { COMMIT.with(&[Indexes, IndexBudget, Moves, Steps, Displacement, Uniqueness]) }
+            // The application can read the rows that it has written.
+            WriteCause::Command(_) | WriteCause::Expiry => COMMAND,
+            WriteCause::Import => const { COMMAND.with(&[Readability]) },
+            // A batch can contain many commands, and its migration examines the duplicates itself.
+            WriteCause::Replication if catalog.has(Feature::CheckedImports) => {
+                const { COMMIT.with(&[Indexes, Moves, Steps, Displacement, Readability]) }
             }
-            // A batch can contain many commands, and its migration examines the duplicates itself. Restored values are
-            // displaced only while a move propagates forward.
+            // Restored values are displaced only while a move propagates forward.
             WriteCause::Replication => const { COMMIT.with(&[Indexes, Moves, Steps]) },
             // It writes only timers.
             WriteCause::ConfiguredTimers => COMMIT,
@@ -116,8 +123,8 @@ impl<'n> WriteCause<'n> {
             // It displaces duplicates while it moves the rows.
             WriteCause::MoveBackfill => const { Stages::NONE.with(&[Steps]) },
             WriteCause::StepBackfill => const { Stages::NONE.with(&[Steps, Displacement]) },
-            // A conversion can change index entries, but does not displace the duplicates that result. It stores the
-            // converted rows itself, so a stage of the commit would not see them.
+            // A conversion can change index entries, but does not displace the duplicates that result. They block the
+            // upcoming version. It stores the converted rows itself, so a stage of the commit would not see them.
             WriteCause::CheckBackfill | WriteCause::Conversion | WriteCause::RemainderMaintenance => Stages::NONE,
         }
     }

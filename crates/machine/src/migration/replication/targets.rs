@@ -154,8 +154,28 @@ impl Batch<'_> {
         Ok(())
     }
 
+    /// Fails if the operator's program has produced a row that the application cannot read.
+    ///
+    /// Other unreadable rows are only reported. A copy can be unreadable in the source too, a part or a lookup can be
+    /// incomplete until other rows arrive, and a reverse migration must stay ready for a revert.
+    fn require_readable(&mut self, claim: &Claim) -> Result<(), Fault> {
+        let (pass, position, id) = (self.pass, claim.position, &claim.output.row);
+        let mapping = &pass.state.mapping;
+        if pass.is_reverse()
+            || claim.mapped.patch.is_some()
+            || !mapping.rules(position).lookups.is_empty()
+            || mapping.changes_only_layout(&pass.plan.tables[position], position)
+        {
+            return Ok(());
+        }
+        self.imports
+            .require_readable_image(pass.origin.table_of(id.0), &id.1, &claim.mapped.image)
+            .map_err(|misuse| Fault::of(position, &claim.key, misuse))
+    }
+
     /// Makes a source row the owner of its output.
     pub(super) fn claim(&mut self, claim: Claim) -> Result<(), Fault> {
+        self.require_readable(&claim)?;
         let (position, key, id) = (claim.position, &claim.key, &claim.output.row);
         let (retains_values, shares_expiry) = (self.pass.retains_values, self.shares_expiry(&claim));
         if retains_values {

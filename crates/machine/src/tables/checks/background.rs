@@ -1,13 +1,21 @@
 //! Background checks, which find the rows that the active version cannot read. They block nothing.
 //!
-//! A table has one if a switch or a revert may have left such rows. It ends when the table has none.
+//! A table has one if a switch, a revert or a migration may have left such rows. It ends when the table has none.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::{forget, new_check, plan, skips_scan};
+use crate::command::tables::Tables;
 use crate::manifest::TableSpec;
+use crate::state::digested_rows::replace_row;
+use crate::state::machine::Machine;
 use crate::tables::model::schema::{Compatibility, compare};
-use crate::{Catalog, ChangeId, Conversion, Feature, RowCheck, RowChecks, TableId, Version};
+use crate::{
+    Catalog, ChangeId, Conversion, Feature, Row, RowCheck, RowChecks, RowViolation, StateTxn, Stop, TableId, Version,
+    limits,
+};
 
 impl Catalog {
     /// Returns the background checks of an application that have rows left to scan.
@@ -21,6 +29,69 @@ impl Catalog {
         let checks = self.background_checks.get(name).into_iter();
         checks.flat_map(|it| it.tables.values()).filter(|it| it.failed > 0)
     }
+}
+
+impl Machine {
+    /// Adds the unreadable rows that a migration has written to the background checks of their tables.
+    pub(crate) fn record_unreadable_rows(
+        &mut self,
+        tables: &Tables<'_>,
+        rows: Vec<(TableId, RowViolation)>,
+        txn: &mut dyn StateTxn,
+    ) -> Result<(), Stop> {
+        for (rows_of, row) in rows {
+            let Some(id) = ensure_check(self.catalog_mut(), tables, rows_of) else {
+                continue;
+            };
+            // The write has already updated the record of a row that had failed before.
+            if txn.get(id, &row.key)?.is_some() {
+                continue;
+            }
+            replace_row(
+                &mut self.position.digest,
+                txn,
+                id,
+                &row.key,
+                Some(Row::system(Bytes::new())),
+            )?;
+            if let Some(check) = self.catalog_mut().row_check_mut(id) {
+                check.failed += 1;
+                check.samples.push(row);
+                check.samples.truncate(limits::CONVERSION_SAMPLES_MAX);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the id of a table's background check. A new check scans nothing, because the other rows are not suspect.
+fn ensure_check(catalog: &mut Catalog, tables: &Tables<'_>, rows_of: TableId) -> Option<TableId> {
+    let manifest = &tables.version.manifest;
+    let (name, table) = (&manifest.application, manifest.table(tables.name(rows_of)?)?);
+    let existing = catalog.background_checks.get(name);
+    if let Some((id, _)) = existing.and_then(|it| it.tables.iter().find(|(_, check)| check.rows_of == rows_of)) {
+        return Some(*id);
+    }
+    let migration = catalog.migrations().find(|(.., it)| it.plan.application == *name);
+    let (change, id) = (migration.map_or(ChangeId(0), |(id, ..)| id), catalog.table_next);
+    catalog.table_next.0 += 1;
+    let checks = catalog
+        .background_checks
+        .entry(name.clone())
+        .or_insert_with(|| RowChecks {
+            change,
+            from: manifest.version,
+            to: manifest.version,
+            tables: BTreeMap::new(),
+        });
+    let check = RowCheck {
+        done: true,
+        ..new_check(table, rows_of)
+    };
+    checks.tables.insert(id, check);
+    // Writes are checked only if the application has this entry.
+    catalog.indexes.entry(name.clone()).or_default();
+    Some(id)
 }
 
 /// Continues the checks whose failures the operator has approved, or begins those that the upgrade has skipped. The

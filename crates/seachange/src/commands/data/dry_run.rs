@@ -56,9 +56,7 @@ impl DryRun {
                     Err(error) => Err(error.to_string()),
                 };
                 if let Err(reason) = checked {
-                    found.invalid += 1;
-                    found.errors.push(format!("{unit} {}: {reason}", payload.position));
-                    found.errors.truncate(INVALID_SHOWN_MAX);
+                    found.add_invalid(format!("{unit} {}: {reason}", payload.position));
                 }
             }
         }
@@ -69,6 +67,18 @@ impl DryRun {
         if self.samples.len() < SAMPLES_MAX {
             self.samples.push(output::text(row));
         }
+    }
+
+    fn add_invalid(&mut self, error: String) {
+        self.invalid += 1;
+        self.errors.push(error);
+        self.errors.truncate(INVALID_SHOWN_MAX);
+    }
+
+    /// Counts a row as invalid that [`DryRun::add`] has counted as readable.
+    pub fn reject(&mut self, error: String) {
+        self.rows = self.rows.saturating_sub(1);
+        self.add_invalid(error);
     }
 
     /// Prints the findings. Fails if there are invalid rows or warnings.

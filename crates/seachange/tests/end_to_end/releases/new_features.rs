@@ -164,6 +164,7 @@ const STEPS: &[Step] = &[
             Feature::RowChecks,
             Feature::VariantFields,
             Feature::ImportedFields,
+            Feature::CheckedImports,
         ],
         run: |cluster| Box::pin(compare_schemas(cluster)),
     },
@@ -428,6 +429,17 @@ async fn compare_schemas(cluster: &mut LocalCluster) {
         std::fs::write(&file, row).unwrap();
         line.ok(&["migrate", "start", "--from", file.to_str().unwrap(), "--app", "savings"]);
     }
+    std::fs::write(
+        &file,
+        r#"{"table":"accounts","key":"bad","document":{"balance":"900"}}"#,
+    )
+    .unwrap();
+    let import = ["migrate", "start", "--from", file.to_str().unwrap(), "--app", "savings"];
+    assert!(
+        line.fails(1, &[&import[..], &["--dry-run"]].concat())
+            .contains("invalid rows")
+    );
+    assert!(line.fails(1, &import).contains("/balance"));
 }
 
 /// Leaves a failed timer whose command refuses its payload as the SDKs do if they cannot parse it.

@@ -79,6 +79,15 @@ impl Clusters {
         self.complete_digests();
     }
 
+    /// Replaces the migration with one that passes every row through a jq program.
+    pub(super) fn transform_with(&mut self, program: &str) {
+        self.stop();
+        for table in &mut self.tables {
+            table.program = program.into();
+        }
+        self.follow(None);
+    }
+
     /// Makes the first migration that of a whole application, whose target runs no commands.
     pub(super) fn follow_whole_application(&mut self) {
         let change = self.following.run.machine.catalog_mut().changes.get_mut(&self.change);

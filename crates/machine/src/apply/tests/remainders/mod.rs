@@ -5,6 +5,7 @@ mod cluster_revert;
 mod clusters;
 mod cutover;
 mod discards;
+mod imported_rows;
 mod layouts;
 mod moved_schemas;
 mod moves;

@@ -2,7 +2,7 @@
 
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::migration::model::replication::{Replication, ReplicationVerdict, SourceState};
-use machine::{ChangeId, Migration, MigrationTable};
+use machine::{ChangeId, Feature, Migration, MigrationTable};
 
 use super::{Assessment, Inventory, layouts};
 
@@ -12,6 +12,7 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
         let replication = assessment.catalog.replications.get(&id);
         let has_remainders = replication.is_some_and(|state| layouts::has_copies(assessment.catalog, state));
         findings.extend(left_out(migration, replication, has_remainders));
+        findings.extend(unreadable(assessment, migration, replication));
         let stuck = migration.plan.tables.iter().zip(&migration.tables);
         findings.extend(stuck.filter(|(_, progress)| progress.stuck.is_some()).map(|(spec, _)| {
             let table = &spec.from;
@@ -76,6 +77,42 @@ fn left_out(migration: &Migration, replication: Option<&Replication>, has_remain
         }
     }
     findings
+}
+
+/// Reports the rows of the target tables that this cluster's version cannot read. As in an upgrade, the operator must
+/// accept them if the cutover changes their reader or their content. They never prevent a revert.
+fn unreadable(assessment: Assessment<'_>, migration: &Migration, replication: Option<&Replication>) -> Vec<Finding> {
+    let (catalog, plan) = (assessment.catalog, &migration.plan);
+    let is_changed = |state: &Replication| {
+        let mut tables = plan.tables.iter().enumerate();
+        state.versions.is_some_and(|(source, own)| source != own)
+            || tables.any(|(position, spec)| !state.mapping.changes_only_layout(spec, position))
+    };
+    // A row can lack some of its parts until the copy is verified.
+    let verified = replication.filter(|state| matches!(state.verdict, ReplicationVerdict::Equal { .. }));
+    let is_forward = plan.since.is_none() && !assessment.is_revert();
+    let status = if catalog.has(Feature::CheckedImports) && is_forward && verified.is_some_and(is_changed) {
+        FindingStatus::Loss
+    } else {
+        FindingStatus::Warning
+    };
+    let is_target = |table: &str| match replication {
+        Some(state) => state.targets.contains_key(table),
+        None => plan.tables.iter().any(|spec| spec.to == table),
+    };
+    let application = &plan.application;
+    let checks = catalog
+        .unreadable_tables(application)
+        .filter(|check| is_target(&check.table));
+    let findings = checks.map(|check| {
+        let (table, count) = (format!("{application}.{}", check.table), check.failed);
+        let message = format!(
+            "rows of table {table} that the destination's version cannot read: {count} (`seachange app convert \
+             {application}` in the destination names some of them)"
+        );
+        Finding::new("unreadable_rows", status, format!("{table}:unreadable"), message).with_count(count)
+    });
+    findings.collect()
 }
 
 fn verdict(id: ChangeId, application: &str, verdict: &ReplicationVerdict) -> Vec<Finding> {

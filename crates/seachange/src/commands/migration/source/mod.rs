@@ -4,6 +4,7 @@ mod etcd;
 pub(crate) mod file;
 mod flags;
 mod prune;
+mod schemas;
 mod selection;
 mod stop;
 mod target;
@@ -101,7 +102,8 @@ async fn import_file(
     survey.print(arguments.cluster.json);
     if arguments.kafka.dry_run {
         if !target::has_collections(arguments) {
-            Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
+            let target = Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
+            schemas::check(&target, &file, &selection, &mut found).await?;
         }
         return found.conclude(&arguments.cluster);
     }
