@@ -54,7 +54,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
             kind,
         }));
     }
-    let due = blockers.is_empty().then_some(Step::Switch);
+    let due = (blockers.is_empty() && !catalog.defers_upgrades()).then_some(Step::Switch);
     Report { blockers, due }
 }
 

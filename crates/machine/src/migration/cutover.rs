@@ -6,7 +6,7 @@
 
 use crate::state::machine::{Machine, Output, World};
 use crate::{
-    Body, Catalog, ClusterId, Decision, Feature, Fence, HandOver, HandoverStep, Index, Serving, Stop, Successors,
+    Body, Catalog, ClusterId, Decision, Feature, Fence, HandOver, HandoverStep, Index, Serving, Step, Stop, Successors,
     TimeMs, limits, refused,
 };
 
@@ -23,6 +23,12 @@ impl Catalog {
     /// and to application changes, which the other cluster would miss.
     #[must_use]
     pub fn must_defer(&self, body: &Body) -> bool {
+        if let Body::ChangeStep(request) = body.bare()
+            && matches!(request.step, Step::Switch | Step::Revert)
+            && self.upgrade(request.change).is_some()
+        {
+            return self.defers_upgrades();
+        }
         match &self.cluster.service.serving {
             Serving::Here => false,
             Serving::HandedOver { .. } | Serving::Unresolved { .. } => body.is_client_request(),
@@ -31,6 +37,11 @@ impl Catalog {
                 body.is_client_request() || body.changes_applications()
             }
         }
+    }
+
+    /// Returns whether the active versions must stay as the cluster that takes over has checked them.
+    pub(crate) fn defers_upgrades(&self) -> bool {
+        matches!(self.cluster.service.serving, Serving::Fenced { .. }) && self.has(Feature::FencedUpgrades)
     }
 
     /// Asserts the invariants of the serving state as of the entry at `index`:

@@ -202,6 +202,8 @@ features! {
     FencedTrims 5 "events that are trimmed during a cutover can return";
     /// The rows of imports and migrations are checked against the row schema, and displace restored duplicates.
     CheckedImports 5 "an import or a migration can store rows that the application cannot read, without reporting them";
+    /// A fenced cluster neither switches nor reverts an upgrade on request, because the cutover has checked it.
+    FencedUpgrades 5 "an upgrade that switches or is reverted during a cutover can lose values";
 }
 
 #[cfg(test)]

@@ -120,6 +120,7 @@ const STEPS: &[Step] = &[
             Feature::Precopy,
             Feature::JournaledTimers,
             Feature::FencedTrims,
+            Feature::FencedUpgrades,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

@@ -322,3 +322,35 @@ fn upgrade_of_the_source_overwrites_no_value() {
     clusters.switch();
     assert_eq!(clusters.serving.rows("orders")["a"], new("open", 1, "JPY"));
 }
+
+fn set_fence(shop: &mut Shop, is_fenced: bool) {
+    let (to, change, addresses, hold_ms) = (ClusterId(99), ChangeId(1), vec!["target:1".to_owned()], 5000);
+    let step = if is_fenced {
+        HandoverStep::Fence { addresses, hold_ms }
+    } else {
+        HandoverStep::Lift { fence: None }
+    };
+    let decision = shop.run.control(Body::HandOver(HandOver { to, change, step }));
+    assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
+}
+
+#[test]
+fn fence_defers_switch_and_revert() {
+    for (level, is_deferred) in [(Level(4), false), (LEVEL_MAX, true)] {
+        let migrate = Rc::new(|_, (_, to), row: Value| Some(convert(to, &row)));
+        let mut shop = Shop::new(level, &first().tables, migrate, Rc::new(|_: &str, input: Value| input));
+        shop.plan(&reshaped());
+        assert_eq!(shop.blockers(), []);
+        for step in [Step::Switch, Step::Revert] {
+            set_fence(&mut shop, true);
+            let due = crate::apps::report(shop.catalog(), shop.change, TimeMs(shop.run.time)).due;
+            assert_eq!(due.is_some(), step == Step::Switch && !is_deferred);
+            let expected = if is_deferred { "not_serving" } else { "done" };
+            assert_eq!(shop.run.step(shop.change, step), expected);
+            set_fence(&mut shop, false);
+            if is_deferred {
+                shop.step(step);
+            }
+        }
+    }
+}
