@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, RetryPolicy, escape};
-use crate::wire::{JournalChanged, JournalList};
+use crate::wire::{DroppedValues, JournalChanged, JournalList};
 
 impl Admin {
     /// Lists the journals. A cluster of release 0.2.0 or earlier does not have this route.
@@ -14,6 +14,17 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn journals(&self) -> Result<JournalList, Error> {
         self.http.get_json("/v1/journals").await
+    }
+
+    /// Counts, by table, the values that only a revert of an application's open upgrade would restore. A count can be
+    /// incomplete. Returns `None` if the node runs release 0.4.0 or earlier.
+    ///
+    /// # Errors
+    /// See [`Admin::journals`].
+    pub async fn previous_values(&self, application: &str) -> Result<Option<Vec<DroppedValues>>, Error> {
+        let path = format!("/v1/journals?previous={}", escape(application));
+        let list: JournalList = self.http.get_json(&path).await?;
+        Ok(list.previous_values)
     }
 
     /// Starts to record an application's changes for the cluster with the given id. It is safe to retry.

@@ -255,7 +255,7 @@ fn switched_upgrade<'a>(
 }
 
 /// Returns the tables of the previous version that a switched upgrade reshapes or moves.
-fn converted_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<TableId, &'a str> {
+pub(crate) fn converted_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<TableId, &'a str> {
     let application = catalog.applications.get(&upgrade.application);
 
     let tables = upgrade.tables_before.iter().filter_map(|(name, id)| {

@@ -2,18 +2,21 @@
 
 use axum::Json;
 use axum::extract::Request;
+use axum::http::{HeaderMap, Uri};
 use client::wire::{Code, JournalChanged, JournalList, JournalRecord};
 use machine::limits::MANIFEST_ITEMS_MAX;
 use machine::log::codec::Codec;
 use machine::migration::model::journal::{ControlJournal, JournalStep, PageRequest};
-use machine::{Body, ClusterId, Consistency, Feature};
+use machine::{Action, Body, ClusterId, Consistency, Feature, Right};
 
 use super::remainders;
 use crate::codes::ApiError;
-use crate::http::error_sets::{CatalogProblems, READ, WRITE, problems};
+use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};
+use crate::principal::principal_of;
 use crate::service::{Api, Written};
 
+problems!(ListProblems: READ, CALL);
 problems!(ReaderProblems: WRITE, &[Code::ChangeRefused]);
 problems!(PageProblems: READ);
 
@@ -22,9 +25,13 @@ problems!(PageProblems: READ);
 /// A journal records all changes to an application's rows for the clusters that migrate the application.
 #[utoipa::path(
     get, path = "/v1/journals", tag = "migrations", operation_id = "list_journals",
-    responses((status = 200, description = "The journals, ordered by application.", body = JournalList), CatalogProblems),
+    params((
+        "previous" = Option<String>, Query, example = "ledger",
+        description = "An application whose open upgrade's retained values are counted. The caller must be its reader."
+    )),
+    responses((status = 200, description = "The journals, ordered by application.", body = JournalList), ListProblems),
 )]
-pub(crate) async fn list(api: Api) -> Result<Json<JournalList>, ApiError> {
+pub(crate) async fn list(api: Api, uri: Uri, headers: HeaderMap) -> Result<Json<JournalList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let mut list = JournalList::default();
     list.index = index.0;
@@ -39,6 +46,11 @@ pub(crate) async fn list(api: Api) -> Result<Json<JournalList>, ApiError> {
     }
     list.remainders = remainders::counts(&api, &catalog).await?;
     list.retained_tables = remainders::retained_tables(&api, &catalog).await?;
+    if let Some(name) = parameter_bytes(&uri, "previous") {
+        let name = String::from_utf8_lossy(&name).into_owned();
+        api.require(&catalog, &principal_of(&headers), &Action::with(Right::Read, &name))?;
+        list.previous_values = Some(remainders::previous_values(&api, &catalog, &name).await?);
+    }
     Ok(Json(list))
 }
 

@@ -11,10 +11,11 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use client::wire::{self, Code, MigrationStatus, OtherCluster, Planned, TakeoverRequest};
-use machine::{Caller, Catalog, ClusterId, Feature, Fence, Requester, Stage};
+use machine::migration::model::assessment::Finding;
+use machine::{Caller, Catalog, ClusterId, Feature, Fence, Requester, Stage, TRANSFORM};
 
 use super::parse_cluster;
-use crate::codes::ApiError;
+use crate::codes::{self, ApiError};
 use crate::http::error_sets::ControlProblems;
 use crate::limits::REROUTE_PAUSE;
 use crate::migration::remote::{other_cluster, remote_error};
@@ -60,6 +61,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     };
     let takeover = pending_revert(&api, catalog.cluster.id, fence).await?;
     wait_for_reverse_migrations(&api, catalog.cluster.id, fence).await?;
+    let was_installing = is_installing(&api.cluster.catalog());
     // Below level 3, the takeover is planned with the sender's own permissions.
     if catalog.has(Feature::VerifiedMigrations) {
         act_for(&mut parts, successor)?;
@@ -67,8 +69,22 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     let Ok(context) = RequestContext::from_request_parts(&mut parts, &api).await;
     let context = context.for_this_cluster();
     let planned = service::plan_takeover(&api, &context, context.call(takeover)?).await;
+    // If the installation has ended since, the check may have preceded the reverse migrations that waited for it.
+    let is_outdated = was_installing && !is_installing(&api.cluster.catalog());
+    let planned = planned.map_err(|error| {
+        let retry = codes::from_rejection(
+            Finding::REVERSE_PENDING,
+            "the reverse migrations are starting: try again",
+        );
+        if is_outdated { retry } else { error }
+    });
     // An earlier attempt of the same request may have planned the takeover in the meantime.
     planned.or_else(|error| running_takeover(&api.cluster.catalog(), successor).ok_or(error))
+}
+
+/// Returns whether the application that runs the programs of reverse migrations is being installed.
+fn is_installing(catalog: &Catalog) -> bool {
+    catalog.running_change(TRANSFORM).is_some()
 }
 
 fn running_takeover(catalog: &Catalog, source: ClusterId) -> Option<Written<Planned>> {
@@ -121,9 +137,14 @@ pub(super) async fn wait_for_reverse_migrations(api: &Api, own: ClusterId, fence
         moved.iter().all(is_planned)
             && running().all(|(_, change, it)| change.stage == Stage::Ready && it.source_error.is_empty())
     };
-    let deadline = api.environment.clock.now() + REVERSE_START_TIME_MAX;
+    let mut deadline = api.environment.clock.now() + REVERSE_START_TIME_MAX;
     while !are_following(&api.cluster.catalog()) && api.environment.clock.now() < deadline {
+        let was_installing = is_installing(&api.cluster.catalog());
         api.environment.sleep(REROUTE_PAUSE).await;
+        // The migrations that need the application are planned only now.
+        if was_installing && !is_installing(&api.cluster.catalog()) {
+            deadline = api.environment.clock.now() + REVERSE_START_TIME_MAX;
+        }
     }
     Ok(())
 }

@@ -34,6 +34,13 @@ pub(crate) async fn plan_takeover(
         let reason = format!("{reason}; nothing was changed");
         return Err(codes::from_rejection("takeover_invalid", &reason));
     }
+    if let Some(wait) = assessed.findings.iter().find(|it| it.code == Finding::REVERSE_PENDING) {
+        let detail = format!(
+            "{}: try again when that has finished; nothing was changed",
+            wait.message
+        );
+        return Err(codes::from_rejection(Finding::REVERSE_PENDING, &detail));
+    }
     announce(api, &assessed.source, assessed.plan.cluster).await?;
     sync_schema::sync(api, context, &assessed.source, &assessed.plan, assessed.preparation).await?;
     api.propose_plan(request, Body::PlanTakeover(assessed.plan)).await

@@ -57,6 +57,8 @@ impl Finding {
     pub const PARTIAL_ROWS: &'static str = "partial_rows";
     /// The code of rows that have no key in the destination's layout, and that it retains as remainders.
     pub const RETAINED_ROWS: &'static str = "retained_rows";
+    /// The code of a revert that cannot be planned yet, and the `reason` of the error that asks the sender to retry.
+    pub const REVERSE_PENDING: &'static str = "reverse_pending";
 
     /// Returns whether an operator accepts this finding by passing `accepted`.
     #[must_use]

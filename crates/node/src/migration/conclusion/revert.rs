@@ -6,13 +6,14 @@ use std::time::Duration;
 use client::wire::{self, Code, TakeoverRecord};
 use client::{Admin, Options};
 use environment::Instant;
+use machine::migration::model::assessment::Finding;
 use machine::migration::model::lineage::{LineageStep, Revert, RevertProgress, RevertStage};
 use machine::{Body, Catalog, ChangeId, Commands, Index, Stage};
 use tracing::info;
 
 use super::identified;
 use crate::background::StateWatch;
-use crate::limits::TAKEOVER_PAUSE;
+use crate::limits::{TAKEOVER_PAUSE, TAKEOVER_WAIT_MAX};
 use crate::migration::Error;
 use crate::migration::remote::{RemoteClusters, require_current};
 
@@ -25,6 +26,8 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
     while watch.changed().await {
         // The request whose attempts are failing, and since when.
         let mut failing: Option<(Index, Instant)> = None;
+        // The request that waits for the reverse migrations, and since when.
+        let mut waiting: Option<(Index, Instant)> = None;
         loop {
             let catalog = watch.catalog();
             let Some(revert) = catalog.lineage.pending_revert() else {
@@ -34,6 +37,12 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             let earlier = failing.take().filter(|(request, _)| *request == revert.index);
             let progress = match advance(&clusters, &catalog, revert).await {
                 Ok(progress) => progress,
+                Err(Error::Remote(error)) if is_premature(&error) => {
+                    waiting.take_if(|(request, _)| *request != revert.index);
+                    let (_, since) = *waiting.get_or_insert((revert.index, started));
+                    let has_failed = watch.now() - since >= TAKEOVER_WAIT_MAX;
+                    has_failed.then(|| ended(revert, RevertStage::Failed, error.to_problem().detail))
+                }
                 Err(error) => {
                     let (_, since) = *failing.insert(earlier.unwrap_or((revert.index, started)));
                     let message = format!("the previous cluster is unavailable: {error}");
@@ -56,6 +65,13 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             }
         }
     }
+}
+
+/// Returns whether the previous cluster cannot plan its takeover yet, because its reverse migrations have not started.
+fn is_premature(error: &client::Error) -> bool {
+    // The detail of a rejection ends with its reason.
+    let suffix = format!("({})", Finding::REVERSE_PENDING);
+    matches!(error, client::Error::Problem(problem) if problem.detail.ends_with(&suffix))
 }
 
 fn ended(revert: &Revert, stage: RevertStage, message: String) -> RevertProgress {
@@ -113,6 +129,7 @@ async fn request(remote: &Admin, own: &str, revert: &Revert) -> Result<RevertPro
             (RevertStage::Unsupported, message)
         }
         Code::Unavailable | Code::OutcomeUnknown => return Err(error.into()),
+        _ if is_premature(&error) => return Err(error.into()),
         _ => (RevertStage::Failed, error.to_problem().detail),
     };
     Ok(ended(revert, stage, message))

@@ -41,7 +41,7 @@ impl TakeoverDriver {
         let Some(ends) = attempt.stream_ends.as_ref().filter(|_| takeover.has_client_state) else {
             // A new leader repeats the checks, because their results are not in the log.
             let ends = self
-                .check_and_copy(assessment, attempt.id, takeover, fence, source)
+                .check_and_copy(assessment, attempt, takeover, fence, source)
                 .await?;
             attempt.stream_ends = Some(ends);
             return Ok(());
@@ -109,15 +109,17 @@ impl TakeoverDriver {
     async fn check_and_copy(
         &self,
         assessment: Assessment<'_>,
-        id: ChangeId,
+        attempt: &Attempt,
         takeover: &Takeover,
         fence: Index,
         source: &Admin,
     ) -> Result<Vec<StreamEnd>, StepError> {
+        let (id, known) = (attempt.id, &attempt.upgrades);
         let (passed, has_passed) = oneshot::channel();
         let check = async move {
             let revocations = self.copy_revocations(assessment.catalog, source);
-            let (inventory, revocations) = futures::join!(assessment.fenced_inventory(source, fence), revocations);
+            let inventory = assessment.fenced_inventory(source, fence, known);
+            let (inventory, revocations) = futures::join!(inventory, revocations);
             let inventory = inventory?;
             revocations?;
             if let Some(reason) = refusal(&assessment.findings(&inventory)) {

@@ -24,7 +24,7 @@ use machine::{
 };
 use tracing::{debug, info, warn};
 
-use self::assessment::Assessment;
+use self::assessment::{Assessment, OpenUpgrade};
 use self::precopy::Progress;
 use super::copy::Lags;
 use super::remote::{RemoteClusters, observer};
@@ -67,6 +67,8 @@ struct Attempt {
     last_checked: Instant,
     /// Whether the last check of the inventory found nothing to wait for.
     is_assessed: bool,
+    /// The source's open upgrades at that check, so that their values are counted only once.
+    upgrades: Vec<OpenUpgrade>,
     /// The rows whose expiry times remain to be repaired, or `None` before the first repair.
     outdated: Option<expiry::Outdated>,
     /// The ends of the source's streams, once its inventory has been checked after the fence.
@@ -190,7 +192,9 @@ impl TakeoverDriver {
             is_planned: true,
         };
         if !attempt.is_assessed || self.watch.now() - attempt.last_checked >= TAKEOVER_CHECK_INTERVAL {
-            let inventory = assessment.inventory(source).await.map_err(source_error)?;
+            let inventory = assessment.inventory(source, &attempt.upgrades).await;
+            let inventory = inventory.map_err(source_error)?;
+            attempt.upgrades.clone_from(&inventory.upgrades);
             attempt.last_checked = self.watch.now();
             attempt.is_assessed = self.proceeds(&assessment.findings(&inventory), attempt).await?;
         }

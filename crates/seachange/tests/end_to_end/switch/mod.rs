@@ -3,6 +3,7 @@
 mod collections;
 mod conclusion;
 mod contracts;
+mod open_upgrades;
 mod peers;
 mod revocation;
 pub mod verification;

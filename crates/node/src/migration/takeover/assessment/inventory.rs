@@ -24,6 +24,7 @@ pub(in crate::migration::takeover) struct Inventory {
     pub empty_tables: BTreeSet<(String, String)>,
     pub contracts: super::contracts::Details,
     pub uncopied_keys: u64,
+    pub upgrades: Vec<super::OpenUpgrade>,
 }
 
 impl Inventory {
@@ -69,6 +70,7 @@ impl Inventory {
             retained_tables: list.retained_tables,
             empty_tables: BTreeSet::new(),
             uncopied_keys: 0,
+            upgrades: Vec::new(),
             contracts: super::contracts::Details::default(),
         })
     }

@@ -9,6 +9,7 @@ mod inventory;
 mod layouts;
 mod local_state;
 mod manifests;
+mod open_upgrades;
 mod readiness;
 mod request_keys;
 mod rows;
@@ -22,6 +23,7 @@ use machine::migration::model::assessment::{Finding, FindingStatus, covers};
 use machine::{Catalog, ClusterId, Index, Migration, PlanTakeover};
 
 pub(super) use self::inventory::Inventory;
+pub(super) use self::open_upgrades::OpenUpgrade;
 use super::revocations;
 use crate::migration::remote::observer;
 
@@ -90,9 +92,12 @@ async fn all_findings(
     if let Some(obstacle) = readiness::other_successor(catalog, &source.handover().await?) {
         return Ok(vec![obstacle]);
     }
-    let (inventory, context) = futures::try_join!(assessment.inventory(&source), advice::Context::fetch(&source))?;
+    let (inventory, context) = futures::try_join!(assessment.inventory(&source, &[]), advice::Context::fetch(&source))?;
     let mut findings = readiness::obstacles(assessment);
     findings.extend(assessment.findings(&inventory));
+    if let Some(wait) = readiness::reverse_migration_pending(assessment, &findings) {
+        return Ok(vec![wait]);
+    }
     readiness::explain_irreversible(assessment, &source, &mut findings).await?;
     let advice = advice::findings(assessment, &inventory, &context, &findings);
     findings.extend(advice);
@@ -102,30 +107,42 @@ async fn all_findings(
 }
 
 impl<'a> Assessment<'a> {
-    /// Reads the inventory of a source that is not fenced.
-    pub async fn inventory(self, source: &Admin) -> Result<Inventory, Error> {
+    /// Reads the inventory of a source that is not fenced. `known` are the open upgrades of the last inventory.
+    pub async fn inventory(self, source: &Admin, known: &[OpenUpgrade]) -> Result<Inventory, Error> {
         let mut migrations = self.catalog.migrations_from(self.plan.cluster);
         let is_verified = migrations.any(|(id, ..)| self.catalog.replications.contains_key(&id));
         let inventory = Inventory::fetch(source, is_verified).await?;
-        self.with_details(inventory, source).await
+        self.with_details(inventory, source, known).await
     }
 
     /// Reads the inventory of a source that is fenced at `fence`.
-    pub async fn fenced_inventory(self, source: &Admin, fence: Index) -> Result<Inventory, Error> {
+    pub async fn fenced_inventory(
+        self,
+        source: &Admin,
+        fence: Index,
+        known: &[OpenUpgrade],
+    ) -> Result<Inventory, Error> {
         let inventory = Inventory::at_fence(source, fence).await?;
-        self.with_details(inventory, source).await
+        self.with_details(inventory, source, known).await
     }
 
-    async fn with_details(self, mut inventory: Inventory, source: &Admin) -> Result<Inventory, Error> {
+    async fn with_details(
+        self,
+        mut inventory: Inventory,
+        source: &Admin,
+        known: &[OpenUpgrade],
+    ) -> Result<Inventory, Error> {
         inventory.empty_tables = coverage::empty_tables(self, &inventory, source).await?;
         inventory.contracts = contracts::details(self, &inventory, source).await?;
         inventory.uncopied_keys = request_keys::count(self, source).await?;
+        inventory.upgrades = open_upgrades::fetch(self, &inventory, source, known).await?;
         Ok(inventory)
     }
 
     /// Returns the findings that decide whether the takeover proceeds.
     pub fn findings(self, source: &Inventory) -> Vec<Finding> {
         let mut findings = manifests::findings(self, source);
+        findings.extend(open_upgrades::findings(self, source));
         findings.extend(contracts::findings(self, source));
         findings.extend(coverage::findings(self, source));
         findings.extend(rows::incomplete_digests(self, source));

@@ -3,7 +3,7 @@
 use client::wire::{HandoverRecord, ServedBy};
 use client::{Admin, Error};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{Catalog, Change, ChangeId, Migration, Stage};
+use machine::{Catalog, Change, ChangeId, Migration, Stage, TRANSFORM};
 
 use super::{Assessment, TABLE};
 use crate::migration::rollback::irreversible_tables;
@@ -61,6 +61,25 @@ pub(super) fn obstacles(assessment: Assessment<'_>) -> Vec<Finding> {
     findings
 }
 
+/// In a revert, reports that tables lack a reverse migration while the application that runs its programs is being
+/// installed. The other findings are incomplete until that migration exists.
+pub(super) fn reverse_migration_pending(assessment: Assessment<'_>, findings: &[Finding]) -> Option<Finding> {
+    let (id, ..) = assessment.catalog.running_change(TRANSFORM)?;
+    let lacks_migration = |finding: &Finding| {
+        let mut following = assessment.following();
+        finding.code == TABLE
+            && finding.status == FindingStatus::Loss
+            && !following.any(|(_, it)| finding.is_covered_by(&it.plan.application))
+    };
+    (assessment.is_revert() && findings.iter().any(lacks_migration)).then(|| {
+        let message = format!(
+            "the reverse migrations have not started, because the cluster that takes over is still installing the \
+             application {TRANSFORM} (run `seachange change show {id} --here` there)"
+        );
+        Finding::new(Finding::REVERSE_PENDING, FindingStatus::Waiting, "", message)
+    })
+}
+
 /// In a revert, gives the cause for each table that stays behind because its migration has no inverse.
 pub(super) async fn explain_irreversible(
     assessment: Assessment<'_>,
@@ -92,4 +111,64 @@ pub(super) async fn explain_irreversible(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{ClusterId, Fence, Index, PlanTakeover, Serving, Subject, TimeMs, Upgrade, Version};
+
+    use super::*;
+
+    /// Returns a cluster that has handed over to cluster 2, and whose installation of `transform` is at `stage`.
+    fn handed_over(stage: Stage) -> Catalog {
+        let fence = Fence {
+            index: Index(1),
+            to: ClusterId(2),
+            change: ChangeId(4),
+            addresses: Vec::new(),
+            until: TimeMs(0),
+        };
+        let upgrade = Upgrade {
+            application: TRANSFORM.to_owned(),
+            from: None,
+            to: Version(1),
+            finalize: true,
+            tables_before: [].into(),
+        };
+        let change = Change {
+            subject: Subject::Application(upgrade),
+            stage,
+            readiness: [].into(),
+            switch_index: None,
+            history: Vec::new(),
+        };
+        let mut catalog = Catalog::default();
+        catalog.cluster.service.serving = Serving::HandedOver { fence, index: Index(2) };
+        catalog.changes.insert(ChangeId(3), change);
+        catalog
+    }
+
+    #[test]
+    fn early_revert_waits_for_transform() {
+        let plan = &PlanTakeover {
+            from: Vec::new(),
+            cluster: ClusterId(2),
+            hold_ms: 0,
+            excluded: Vec::new(),
+        };
+        for (stage, status, expected) in [
+            (Stage::Preparing, FindingStatus::Loss, Some(FindingStatus::Waiting)),
+            (Stage::Preparing, FindingStatus::Accepted, None),
+            (Stage::Aborted, FindingStatus::Loss, None),
+        ] {
+            let assessment = Assessment {
+                catalog: &handed_over(stage),
+                plan,
+                is_planned: false,
+            };
+            let table = Finding::new(TABLE, status, "shop.orders", String::new());
+            let wait = reverse_migration_pending(assessment, &[table]);
+            assert_eq!(wait.map(|it| it.status), expected);
+        }
+    }
 }

@@ -1,0 +1,66 @@
+//! Takeovers and their reverts while an upgrade is open.
+
+use super::{ledgers, open_accounts};
+use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::tables::package;
+
+const LOSS: &str = "ledger.accounts:previous";
+
+/// Returns a version 2 of the ledger that drops the owners' names.
+fn anonymous() -> tempfile::TempDir {
+    package("ledger-1", "ledger.wasm", |manifest| {
+        let programs = "document = '.document + {owner: \"\"}'\nback = '.document'\n";
+        let manifest = manifest.replacen("version = 1\n", "version = 2\n", 1);
+        format!("{manifest}\n[[moves]]\nfrom = 'accounts'\nto = 'accounts'\n{programs}")
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_values_need_acceptance() {
+    let ((blue, _), (green, _)) = (cluster(1).await, cluster(1).await);
+    let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
+    at_blue.install("ledger-1");
+    open_accounts(&at_blue);
+    let package = anonymous();
+    let next = package.path().display().to_string();
+    at_blue.ok(&["app", "upgrade", "ledger", &next]);
+    at_green.ok(&["app", "install", &next]);
+    at_green.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    assert_mentions(&at_green.fails(1, &["migrate", "switch", "--from", from]), &[LOSS]);
+    at_green.ok(&["migrate", "switch", "--from", from, "--exclude", LOSS]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lossless_upgrade_needs_only_confirmation() {
+    let ((blue, _), (green, _)) = (cluster(1).await, cluster(1).await);
+    let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
+    at_blue.install("ledger-1");
+    open_accounts(&at_blue);
+    let next = app("ledger-2").display().to_string();
+    at_blue.ok(&["app", "upgrade", "ledger", &next, "--confirm-within", "1h"]);
+    let change = at_blue.last_change().id.to_string();
+    at_green.install("ledger-2");
+    at_green.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    let switch = ["migrate", "switch", "--from", from];
+    assert_mentions(&at_green.fails(1, &switch), &[&format!("change confirm {change}")]);
+    at_blue.ok(&["change", "confirm", &change]);
+    at_green.ok(&switch);
+    at_green.ok(&["migrate", "revert"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revert_proceeds_with_upgrade_open_in_both() {
+    let (blue, green, _) = ledgers(1, 1).await;
+    let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
+    at_green.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    at_green.ok(&["migrate", "switch", "--from", from]);
+    let next = app("ledger-2").display().to_string();
+    at_green.ok(&["app", "upgrade", "ledger", &next]);
+    at_blue.ok(&["app", "upgrade", "ledger", &next, "--here"]);
+    at_green.ok(&["migrate", "revert"]);
+    at_blue.ok(&["change", "revert", "ledger"]);
+    assert_eq!(
+        at_blue.json(&["get", "ledger", "accounts", "ada"])["document"]["owner"],
+        "ada"
+    );
+}
