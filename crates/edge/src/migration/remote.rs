@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use axum::response::Response;
 use client::wire::{Code, HandoverRequest, HandoverStepName, Status};
 use client::{Admin, Error, Options};
-use machine::ClusterId;
+use machine::migration::model::lineage::LineageStep;
+use machine::{Body, ClusterId};
 
 use crate::codes::ApiError;
 use crate::limits::OTHER_CLUSTER_TIME_MAX;
-use crate::service::Api;
+use crate::routing::forward::Forward;
+use crate::service::{Api, Written};
 
 /// Returns a client for another cluster. Its requests are served by that cluster itself, even after a handover.
 pub(crate) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, ApiError> {
@@ -80,4 +83,23 @@ pub(crate) async fn announce(api: &Api, source_admin: &Admin, cluster: ClusterId
         hold_ms: None,
     };
     source_admin.hand_over(&requested).await.map(drop).map_err(remote_error)
+}
+
+/// Makes the running migrations from `cluster` read at `addresses`, if one of those is new. Returns the leader's
+/// response if the whole request was forwarded.
+pub(crate) async fn update_source(
+    api: &Api,
+    request: &Forward,
+    cluster: ClusterId,
+    addresses: &[String],
+) -> Result<Option<Response>, ApiError> {
+    if !api.cluster.catalog().has_new_source(cluster, addresses) {
+        return Ok(None);
+    }
+    let addresses = addresses.to_vec();
+    let body = Body::StepLineage(LineageStep::SetSource { cluster, addresses });
+    Ok(match api.commit(request.clone(), body, true, |_| ()).await? {
+        Written::Forwarded(response) => Some(response),
+        Written::Applied(..) | Written::Unchanged(()) => None,
+    })
 }

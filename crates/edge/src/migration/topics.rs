@@ -9,7 +9,7 @@ use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::migration::topics::TopicMigrationOptions;
 use machine::{Action, Body, Consistency, Feature, Right, TimeMs};
 
-use super::remote::{announce, other_cluster, remote_error};
+use super::remote::{announce, other_cluster, remote_error, update_source};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::error_sets::{READ, WRITE, problems};
@@ -62,7 +62,9 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         && (migration.plan.cluster, migration.plan.follow) == (page.cluster, input.follow)
         && state.excluded == excluded
     {
-        return Ok(Written::Unchanged(Planned { change: state.change.0 }));
+        let planned = Written::Unchanged(Planned { change: state.change.0 });
+        let forwarded = update_source(&api, &request, page.cluster, &input.from).await?;
+        return Ok(forwarded.map_or(planned, Written::Forwarded));
     }
     let options = TopicMigrationOptions {
         from: input.from,

@@ -342,7 +342,7 @@ fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request:
     Some(Decision::Done { index })
 }
 
-fn are_addresses(addresses: &[String]) -> bool {
+pub(super) fn are_addresses(addresses: &[String]) -> bool {
     let is_one = |address: &String| !address.is_empty() && address.len() <= limits::ADDRESS_BYTES_MAX;
     (1..=limits::NODES_MAX).contains(&addresses.len()) && addresses.iter().all(is_one)
 }

@@ -3,6 +3,7 @@
 //! The leader reads the source's tables and their feeds. Each batch is written to the log with the cursor from which a
 //! new leader can resume. Progress is measured only by positions in the source's log, never by either cluster's clock.
 
+mod addresses;
 mod check;
 pub(crate) mod cutover;
 mod events;

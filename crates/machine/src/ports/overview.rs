@@ -166,6 +166,8 @@ pub struct PeerReport {
     /// The applications that the reporting cluster is copying from the other one.
     pub applications: Vec<String>,
     pub problems: Vec<Problem>,
+    /// The reporting cluster's [positions](crate::Catalog::journal_positions) in the other one's journals.
+    pub journals: std::collections::BTreeMap<String, crate::migration::model::journal::JournalCursor>,
 }
 
 impl PeerReport {
@@ -179,6 +181,7 @@ impl PeerReport {
         PeerReport {
             applications,
             problems: problems.collect(),
+            ..PeerReport::default()
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use environment::Instant;
 use machine::limits::{MANIFEST_ITEMS_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX};
-use machine::{Catalog, ChangeId, ClusterId, PeerReport, Problem};
+use machine::{Catalog, ChangeId, ClusterId, Index, PeerReport, Problem};
 use parking_lot::Mutex;
 
 /// Time after which a report is ignored.
@@ -63,6 +63,8 @@ impl Received {
 pub struct ClusterReports {
     findings: Mutex<Findings>,
     received: Mutex<BTreeMap<ClusterId, Received>>,
+    /// The latest handover for which this node knows that every reverse migration has been planned.
+    pub reversed_handover: Mutex<Option<Index>>,
 }
 
 impl ClusterReports {
@@ -134,6 +136,7 @@ mod tests {
         let report = PeerReport {
             applications: Vec::new(),
             problems: vec![ProblemKind::MigrationStalled.with("é\u{1b}".repeat(REASON_BYTES_MAX)); 17],
+            ..PeerReport::default()
         };
         for sender in 0..=SUCCESSORS_MAX as u64 {
             reports.exchange(ClusterId(sender), report.clone(), period, start);
@@ -152,6 +155,7 @@ mod tests {
         let report = PeerReport {
             applications: vec!["ledger".to_owned()],
             problems: vec![ProblemKind::MigrationStalled.with("reverse migration 4".to_owned())],
+            ..PeerReport::default()
         };
         let mut catalog = Catalog::default();
         // A takeover begins, and then completes.

@@ -407,6 +407,7 @@ fn start_migration_tasks(node: &Arc<Handle>) {
     let monitor = Monitor {
         watch: watch(node),
         remote: remote.clone(),
+        commands: node.clone(),
         reads: node.clone(),
         lags: lags.clone(),
     };

@@ -13,7 +13,7 @@ use super::tables;
 use crate::apps::programs;
 use crate::codes::ApiError;
 use crate::http::check_numbers;
-use crate::migration::remote::{announce, remote_error};
+use crate::migration::remote::{announce, remote_error, update_source};
 use crate::routing::forward::Forward;
 use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written};
 
@@ -44,10 +44,7 @@ pub(crate) async fn plan_migration(
     }
     let catalog = api.fresh_catalog().await?.1;
     match resumption::find(&catalog, &source, &requested).await? {
-        Some(Reverse::Running(change)) => {
-            let confirmation = confirmation(&catalog, change, source.engine, &requested);
-            repeat(api, request, change, confirmation).await
-        }
+        Some(Reverse::Running(change)) => repeat(api, request, &catalog, change, &source, &requested).await,
         Some(Reverse::Stopped(entry)) => {
             announce(api, &source.admin, source.layout.cluster).await?;
             api.propose_plan(request, Body::Replicate(*entry)).await
@@ -87,8 +84,7 @@ async fn plan_copy(
     };
     let catalog = api.fresh_catalog().await?.1;
     if let Some(change) = find_existing(&catalog, &plan, &mapping) {
-        let confirmation = confirmation(&catalog, change, source.engine, &requested);
-        return repeat(api, request, change, confirmation).await;
+        return repeat(api, request, &catalog, change, &source, &requested).await;
     }
     if requested.follow {
         announce(api, &source.admin, plan.cluster).await?;
@@ -117,11 +113,16 @@ async fn plan_copy(
 async fn repeat(
     api: &Api,
     request: Forward,
+    catalog: &Catalog,
     change: ChangeId,
-    confirmation: Option<Body>,
+    source: &Source,
+    requested: &MigrationPlan,
 ) -> Result<Written<Planned>, ApiError> {
+    if let Some(response) = update_source(api, &request, source.layout.cluster, &requested.from).await? {
+        return Ok(Written::Forwarded(response));
+    }
     let planned = Planned { change: change.0 };
-    match confirmation {
+    match confirmation(catalog, change, source.engine, requested) {
         Some(body) => api.commit(request, body, false, |_| planned).await,
         None => Ok(Written::Unchanged(planned)),
     }

@@ -204,6 +204,8 @@ features! {
     CheckedImports 5 "an import or a migration can store rows that the application cannot read, without reporting them";
     /// A fenced cluster neither switches nor reverts an upgrade on request, because the cutover has checked it.
     FencedUpgrades 5 "an upgrade that switches or is reverted during a cutover can lose values";
+    /// The recorded addresses of the other cluster of a migration follow its members.
+    MemberAddresses 5 "a migration or its revert fails if all members of the other cluster have been replaced";
 }
 
 #[cfg(test)]

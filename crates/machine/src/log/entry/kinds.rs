@@ -319,6 +319,9 @@ impl Body {
                 ..
             })
             | Body::StepLineage(LineageStep::Watch { .. }) => Some(Feature::JournaledTimers),
+            Body::StepLineage(LineageStep::RecordMembers { .. } | LineageStep::SetSource { .. }) => {
+                Some(Feature::MemberAddresses)
+            }
             Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
             Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),
             Body::ChangeAccess(ChangeAccess::AddAcl { .. } | ChangeAccess::RemoveAcl { .. }) => Some(Feature::Acls),

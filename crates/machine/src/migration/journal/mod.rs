@@ -5,6 +5,7 @@
 
 mod digests;
 mod page;
+mod positions;
 pub(crate) mod tracker;
 
 use std::collections::BTreeMap;

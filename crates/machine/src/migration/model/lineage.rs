@@ -133,6 +133,10 @@ pub enum LineageStep {
     Forget { cluster: ClusterId },
     /// Starts to check whether the source of a stopped migration accepts writes, because it did not confirm the stop.
     Watch { cluster: ClusterId, addresses: Vec<String> },
+    /// Records the HTTP addresses of another cluster's members. They replace those of its previous members.
+    RecordMembers { cluster: ClusterId, addresses: Vec<String> },
+    /// Replaces the addresses at which the running migrations from a cluster read.
+    SetSource { cluster: ClusterId, addresses: Vec<String> },
 }
 variants!(LineageStep {
     1 RequestRevert { change, hold_ms, excluded },
@@ -141,6 +145,8 @@ variants!(LineageStep {
     4 RecordCleanup { cluster, error },
     5 Forget { cluster },
     6 Watch { cluster, addresses },
+    7 RecordMembers { cluster, addresses },
+    8 SetSource { cluster, addresses },
 });
 
 impl LineageStep {
@@ -148,6 +154,8 @@ impl LineageStep {
     pub(crate) fn detail(&self) -> String {
         match self {
             LineageStep::Watch { cluster, .. } => format!("watch {}", cluster.name()),
+            LineageStep::RecordMembers { cluster, .. } => format!("members {}", cluster.name()),
+            LineageStep::SetSource { cluster, .. } => format!("source {}", cluster.name()),
             LineageStep::RequestRevert { change, .. } => format!("revert {change}"),
             LineageStep::Finalize { change, force: false } => format!("finalize {change}"),
             LineageStep::Finalize { change, force: true } => format!("finalize {change} force"),

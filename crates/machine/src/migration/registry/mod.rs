@@ -259,6 +259,7 @@ fields!(Catalog {
     journals: [Migrations],
     replications: [Migrations],
     origins: [Migrations],
+    other_members: [Migrations],
     lineage: [Migrations],
     remainders: [Remainders],
     recorded_moves: [Changes],

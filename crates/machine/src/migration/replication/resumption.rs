@@ -3,6 +3,9 @@
 //! No other migration could replace it, because only this one merges the source's rows with the local values. The source
 //! therefore records its changes until the cutover is finalized, and a new change continues at the same position.
 
+use std::collections::BTreeMap;
+
+use crate::migration::model::journal::JournalCursor;
 use crate::migration::model::replication::{Replication, ReplicationVerdict};
 use crate::{Catalog, ChangeId, ClusterId, Feature, PlanMigration, Serving, Stage, Subject};
 
@@ -40,6 +43,33 @@ impl Catalog {
         self.backward_migrations(plan.cluster, &plan.application)
             .next()
             .is_some()
+    }
+
+    /// Returns the position before which this cluster no longer needs each journal of `source`, by application.
+    ///
+    /// An application is omitted if one of its migrations has not read a page yet, or may be continued after a stop. It
+    /// is also omitted if a migration cannot scan again, because a recovery of this cluster can move its position back.
+    #[must_use]
+    pub fn journal_positions(&self, source: ClusterId) -> BTreeMap<String, JournalCursor> {
+        let mut cursors = BTreeMap::<&String, Vec<Option<JournalCursor>>>::new();
+        for (id, _, migration) in self.migrations_from(source) {
+            if let Some(running) = self.running_replication(id) {
+                let cursor = running.state.cursor.filter(|_| running.can_rescan_all());
+                cursors.entry(&migration.plan.application).or_default().push(cursor);
+            }
+        }
+        cursors.retain(|application, _| !self.has_stopped_backward_migration(source, application));
+        let earliest = cursors.into_iter().filter_map(|(application, all)| {
+            let cursor = all.into_iter().min_by_key(|it| it.map(|it| (it.since, it.offset)));
+            Some((application.clone(), cursor.flatten()?))
+        });
+        earliest.collect()
+    }
+
+    /// Returns whether a migration that runs moves backward was stopped, and has not been continued.
+    fn has_stopped_backward_migration(&self, source: ClusterId, application: &str) -> bool {
+        let all = || self.backward_migrations(source, application);
+        all().any(|(_, _, plan, _)| !all().any(|(_, stage, other, _)| !stage.is_final() && other.tables == plan.tables))
     }
 
     /// Returns whether a stopped migration still needs the chunks of its incomplete source entry.

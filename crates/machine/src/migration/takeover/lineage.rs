@@ -88,6 +88,11 @@ pub(crate) fn apply(catalog: &mut Catalog, at: (Index, TimeMs), step: LineageSte
             Ok(())
         }
         LineageStep::Forget { cluster } => forget(catalog, index, cluster),
+        LineageStep::RecordMembers { cluster, addresses } => {
+            catalog.record_members(cluster, &addresses);
+            Ok(())
+        }
+        LineageStep::SetSource { cluster, addresses } => catalog.set_source(cluster, &addresses),
         LineageStep::Watch { cluster, mut addresses } => {
             addresses.truncate(limits::MIGRATION_ADDRESSES_MAX);
             if catalog.serves() && catalog.migrations_from(cluster).all(|(.., it)| !it.plan.whole) {

@@ -55,6 +55,8 @@ impl Body {
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
+            // Clients' credentials may be forwarded to these addresses, as to those of a fence.
+            Body::StepLineage(LineageStep::RecordMembers { .. }) => Action::to(Right::Vouch),
             Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
             Body::SetRandomSecret(_) => Action::to(Right::Administer),
             Body::RequestBackup(_) => Action::to(Right::Backup),

@@ -123,6 +123,7 @@ const PARTS: &[Part] = &[
     field!(key_pauses),
     field!(purges),
     field!(schedules),
+    field!(other_members),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -133,7 +133,9 @@ impl Copier {
         let has_ended = |id: &ChangeId, _: &mut PlanMigration| running().all(|(other, ..)| other != *id);
         let ended: Vec<(ChangeId, PlanMigration)> = followed.extract_if(.., has_ended).collect();
         for (id, _, migration) in running() {
-            followed.entry(id).or_insert_with(|| migration.plan.clone());
+            if followed.get(&id).is_none_or(|plan| plan.from != migration.plan.from) {
+                followed.insert(id, migration.plan.clone());
+            }
         }
         for (change, plan) in ended {
             let is_alike =

@@ -1,7 +1,9 @@
 //! The leader's health checks that involve other clusters. The leaders of the two clusters of a migration exchange their
-//! findings, so that a problem shows in the health of both.
+//! findings, so that a problem shows in the health of both. Their reports also have the addresses of their members, and
+//! their positions in each other's journals.
 
 pub(crate) mod incoming;
+mod journals;
 mod split_brain;
 mod targets;
 mod upgrades;
@@ -13,10 +15,12 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::ClusterReport;
 use environment::{Instant, timeout};
-use machine::{Catalog, ClusterId, PeerReport, Problem, Reads, Successors};
+use machine::migration::model::lineage::LineageStep;
+use machine::{Body, Catalog, ClusterId, Commands, Decision, PeerReport, Problem, Reads, Successors};
 use tracing::{debug, warn};
 
 use self::incoming::LagTracker;
+use self::journals::Trims;
 use self::split_brain::Probes;
 use self::targets::Targets;
 use self::upgrades::Upgrades;
@@ -38,6 +42,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 pub struct Monitor {
     pub watch: StateWatch,
     pub remote: RemoteClusters,
+    pub commands: Arc<dyn Commands>,
     pub reads: Arc<dyn Reads>,
     pub lags: Arc<Lags>,
 }
@@ -49,6 +54,7 @@ impl Monitor {
         reports.publish(Findings::default());
         let (mut lags, mut probes, mut targets) = (LagTracker::default(), Probes::default(), Targets::default());
         let (mut senders, mut upgrades) = (BTreeMap::new(), Upgrades::default());
+        let (mut trims, mut announced) = (Trims::new(self.watch.now()), Successors::new());
         while self.watch.pause(CHECK_INTERVAL).await {
             let catalog = self.watch.catalog();
             let (rivals, about_targets, upgraded) = futures::join!(
@@ -64,7 +70,7 @@ impl Monitor {
                 period,
                 ..Findings::default()
             };
-            let mut recipients = Successors::new();
+            let mut recipients = uninformed(&catalog, &mut announced);
             let lag_of = |id, migration: &_| self.lags.of(id, migration, self.watch.now());
             lags.check(&catalog, lag_of, self.watch.now(), &mut findings);
             for (.., migration) in catalog.migrations().filter(|(.., it)| !it.plan.from.is_empty()) {
@@ -92,17 +98,21 @@ impl Monitor {
                 }
             }
             reports.publish(findings.clone());
-            self.send_reports(&catalog, &findings, &recipients, &mut senders).await;
+            trims.run(&self, &catalog).await;
+            for cluster in self.send_reports(&catalog, &findings, &recipients, &mut senders).await {
+                announced.insert(cluster, catalog.member_addresses());
+            }
         }
     }
 
+    /// Returns the clusters that have received their report.
     async fn send_reports(
         &self,
         catalog: &Catalog,
         findings: &Findings,
         recipients: &Successors,
         backoffs: &mut BTreeMap<ClusterId, Backoff>,
-    ) {
+    ) -> Vec<ClusterId> {
         backoffs.retain(|cluster, _| recipients.contains_key(cluster));
         let now = self.watch.now();
         let is_due = |cluster: &ClusterId| backoffs.get(cluster).is_none_or(|backoff| backoff.is_due(now));
@@ -115,12 +125,15 @@ impl Monitor {
             let sent = self.send_report(catalog, cluster, addresses, report);
             sends.push(async move { (cluster, self.within_timeout(sent).await) });
         }
+        let mut informed = Vec::new();
         for (cluster, result) in futures::future::join_all(sends).await {
-            if let Err(error) = &result {
-                debug!(cluster = cluster.name(), %error, "cannot exchange health reports");
+            match &result {
+                Ok(()) => informed.push(cluster),
+                Err(error) => debug!(cluster = cluster.name(), %error, "cannot exchange health reports"),
             }
             backoffs.entry(cluster).or_default().record(result.is_ok(), now);
         }
+        informed
     }
 
     async fn send_report(
@@ -133,13 +146,25 @@ impl Monitor {
         let remote = self.identified(cluster, &addresses).await?;
         let problems = report.problems.into_iter();
         let problems = problems.filter_map(|Problem { kind, message }| Some((kind.shared_code()?, message)));
-        let request = ClusterReport::new(catalog.cluster.id.name(), report.applications, problems);
+        let mut request = ClusterReport::new(catalog.cluster.id.name(), report.applications, problems);
+        (request.addresses, request.journals) = (catalog.member_addresses(), self.journal_positions(cluster));
         let response = remote.exchange_reports(&request).await?;
         let problems = response.problems.into_iter().map(|it| (it.code, it.cause));
         let report = PeerReport::from_codes(response.applications, problems);
         let reports = &self.watch.state.cluster_reports;
         reports.exchange(cluster, report, Period::of(catalog), self.watch.now());
+        let addresses = response.addresses;
+        if response.cluster == cluster.name() && self.watch.catalog().has_new_members(cluster, &addresses) {
+            let step = LineageStep::RecordMembers { cluster, addresses };
+            self.propose(Body::StepLineage(step)).await?;
+        }
         Ok(())
+    }
+
+    /// Proposes an entry. The checks must continue even if this cluster cannot commit it.
+    async fn propose(&self, body: Body) -> Result<Decision, Error> {
+        let proposal = async { self.commands.propose(body).await.map_err(Error::from) };
+        self.within_timeout(proposal).await
     }
 
     /// Returns a client for `cluster`. A report can quote keys, so it must not go to another cluster at the addresses.
@@ -151,6 +176,17 @@ impl Monitor {
         let result = timeout(&self.watch.environment, RESPONSE_TIMEOUT, call).await;
         result.unwrap_or_else(|_| Err(Error::Blocked("the other cluster did not respond in time".to_owned())))
     }
+}
+
+/// Returns the clusters that may contact this one, and to which this leader has not reported the current members. They
+/// could not ask for those after all members that they know have been replaced. `announced` has the addresses that each
+/// cluster was last sent.
+fn uninformed(catalog: &Catalog, announced: &mut Successors) -> Successors {
+    let (mut others, own) = (catalog.cluster.service.successors.clone(), catalog.member_addresses());
+    others.extend(catalog.related_clusters());
+    announced.retain(|cluster, _| others.contains_key(cluster));
+    others.retain(|cluster, _| announced.get(cluster) != Some(&own));
+    others
 }
 
 impl Findings {
@@ -194,6 +230,20 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn successor_is_told_of_new_members() {
+        let (mut catalog, target) = (Catalog::default(), ClusterId(7));
+        catalog
+            .cluster
+            .service
+            .successors
+            .insert(target, vec!["a:1".to_owned()]);
+        let mut announced = Successors::from([(target, vec!["removed:1".to_owned()])]);
+        assert_eq!(uninformed(&catalog, &mut announced), catalog.cluster.service.successors);
+        announced.insert(target, catalog.member_addresses());
+        assert_eq!(uninformed(&catalog, &mut announced), Successors::new());
+    }
 
     #[test]
     fn failures_lengthen_the_interval() {

@@ -220,7 +220,7 @@ mod tests {
     fn problem(expectation: &Expectation, applications: Option<&[&str]>, after: Duration) -> Option<ProblemKind> {
         let report = applications.map(|names| PeerReport {
             applications: names.iter().map(|name| (*name).to_owned()).collect(),
-            problems: Vec::new(),
+            ..PeerReport::default()
         });
         let (mut contact, now) = (Contact::new(Instant::default()), Instant::default() + after);
         let problem = contact.problem(ClusterId(7), expectation, report.as_ref(), now);

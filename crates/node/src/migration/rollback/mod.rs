@@ -44,7 +44,10 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             continue;
         }
         match plan(&clusters, &*commands, &mut installer, &catalog, fence, *index).await {
-            Ok(()) => (done, installer) = (Some(*index), Installer::default()),
+            Ok(()) => {
+                (done, installer) = (Some(*index), Installer::default());
+                *watch.state.cluster_reports.reversed_handover.lock() = done;
+            }
             Err(error) => {
                 let reason = error.to_string();
                 if reason != logged {

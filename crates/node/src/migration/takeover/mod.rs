@@ -150,8 +150,9 @@ impl TakeoverDriver {
         }
         // Reads need no confirmed leader. Each request that changes the source confirms the leadership first.
         let source = match &attempt.source {
-            Some(source) => source.clone(),
-            None => observer(&self.remote.environment, &takeover.plan.from)?,
+            // A stalled takeover uses a new client, because the source's addresses may have changed.
+            Some(source) if attempt.stalled_since.is_none() => source.clone(),
+            Some(_) | None => observer(&self.remote.environment, &takeover.plan.from)?,
         };
         attempt.source = Some(source.clone());
         let Some(fence) = takeover.fence else {

@@ -88,6 +88,10 @@ impl TopicCopier {
         }
         let round = self.round(&catalog, (migration, state), fence, reader).await;
         reader.has_failed = round.is_err();
+        if reader.has_failed {
+            // The source's addresses may have changed.
+            reader.source = None;
+        }
         let (pause, has_more, problem) = match round {
             Ok(round) => {
                 let pace = Duration::from_micros(round.records.saturating_mul(1_000_000) / migration.plan.rate.max(1));

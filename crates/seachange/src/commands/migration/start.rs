@@ -145,6 +145,7 @@ impl StartArguments {
             planned.push(self.topics.plan(&admin, &self).await?);
         }
         for id in planned {
+            warn_if_addresses_ignored(&admin, id, &self.from).await?;
             let details = control::wait_for_copy(&admin, id, &self.cluster, &environment).await?;
             show::print(&details, &self.cluster)?;
             if details.stage == Stage::Aborted {
@@ -198,6 +199,19 @@ impl StartArguments {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Warns if a migration that was already running uses none of the addresses in `--from`.
+async fn warn_if_addresses_ignored(admin: &Admin, id: u64, from: &[String]) -> anyhow::Result<()> {
+    let recorded = show::fetch(admin, id).await?.from;
+    if !from.iter().any(|one| recorded.contains(&bare_address(one))) {
+        output::progress(format!(
+            "warning: migration {id} still reads from {}, because changing its addresses requires level 5. Raise this \
+             cluster's level and repeat the command, or stop the migration and start a new one.",
+            recorded.join(",")
+        ));
+    }
+    Ok(())
 }
 
 /// Warns if a migration lacks the checks that require level 3 in both clusters.

@@ -121,6 +121,7 @@ const STEPS: &[Step] = &[
             Feature::JournaledTimers,
             Feature::FencedTrims,
             Feature::FencedUpgrades,
+            Feature::MemberAddresses,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

@@ -4,6 +4,7 @@ mod collections;
 mod conclusion;
 mod contracts;
 mod open_upgrades;
+mod members;
 mod peers;
 mod revocation;
 pub mod verification;

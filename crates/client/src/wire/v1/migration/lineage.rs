@@ -195,6 +195,27 @@ pub struct ClusterReport {
     /// The problems that it has found.
     #[serde(default)]
     pub problems: Vec<ReportedProblem>,
+    /// The HTTP addresses of its members. Those in a request are ignored unless the caller has the right `vouch`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// The positions before which it no longer needs the receiver's journals. Only a request has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub journals: Vec<ReportedPosition>,
+}
+
+/// A position in a journal, in a [`ClusterReport`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ReportedPosition {
+    /// The application whose journal is read.
+    pub application: String,
+    /// The id of the log history of the cluster that has the journal.
+    pub history: u64,
+    /// The log index at which that cluster added the reader.
+    pub since: u64,
+    /// The offset of the first change that the reader has not applied.
+    pub offset: u64,
 }
 
 /// A problem in a [`ClusterReport`].
@@ -224,6 +245,7 @@ impl ClusterReport {
             cluster,
             applications,
             problems: problems.collect(),
+            ..ClusterReport::default()
         }
     }
 }

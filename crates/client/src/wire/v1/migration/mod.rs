@@ -24,7 +24,7 @@ pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, R
 pub use kafka::{KafkaMigrationReport, KafkaMigrationRequest, KafkaMigrationState, KafkaSwitchRequest};
 pub use lineage::{
     ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
-    RelatedCluster, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
+    RelatedCluster, ReportedPosition, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
 };
 pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
 pub use peer::{

@@ -4,6 +4,7 @@ mod bulk;
 mod commands;
 mod mapped;
 mod pair;
+mod positions;
 mod reverse;
 mod round_trip;
 mod scope;

@@ -1,6 +1,7 @@
 //! Tests of takeovers, in which one cluster starts to serve another cluster's clients.
 
 mod access;
+mod addresses;
 mod calls;
 mod lineage;
 
