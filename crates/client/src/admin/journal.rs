@@ -63,6 +63,16 @@ impl Admin {
         self.read_page(application, "?remainders=true", request).await
     }
 
+    /// Like [`Admin::journal_page_with_remainders`], but each change also identifies its command within the log entry.
+    /// Earlier releases omit that.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn journal_page_with_commands(&self, application: &str, request: Bytes) -> Result<Bytes, Error> {
+        self.read_page(application, "?remainders=true&commands=true", request)
+            .await
+    }
+
     async fn read_page(&self, application: &str, query: &str, request: Bytes) -> Result<Bytes, Error> {
         let request = HttpRequest::post(format!("/v1/journals/{}/pages{query}", escape(application)), request);
         let request = request.header("content-type", "application/octet-stream");

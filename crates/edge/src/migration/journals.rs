@@ -96,7 +96,10 @@ pub(crate) async fn remove_reader(
 /// 1 MiB.
 #[utoipa::path(
     post, path = "/v1/journals/{app}/pages", tag = "migrations", operation_id = "read_journal_page",
-    params(("remainders" = Option<bool>, Query, description = "Whether to include the values that rows lose in an earlier shape.", example = true)),
+    params(
+        ("remainders" = Option<bool>, Query, description = "Whether to include the values that rows lose in an earlier shape.", example = true),
+        ("commands" = Option<bool>, Query, description = "Whether to identify the command that made each change.", example = true),
+    ),
     request_body(content = Vec<u8>, description = "The position and the tables to read.", content_type = "application/octet-stream"),
     responses(
         (status = 200, description = "One page.", body = Vec<u8>, content_type = "application/octet-stream"),
@@ -109,6 +112,7 @@ pub(crate) async fn page(
     request: Request,
 ) -> Result<Vec<u8>, ApiError> {
     let has_remainders = parameter_bytes(request.uri(), "remainders").is_some_and(|value| value == "true");
+    let has_commands = parameter_bytes(request.uri(), "commands").is_some_and(|value| value == "true");
     let request = api.buffer(request, "a page request").await?;
     let request = PageRequest::from_bytes(&request.body)
         .map_err(|error| ApiError::malformed(format!("the page request cannot be decoded: {error}")))?;
@@ -120,6 +124,9 @@ pub(crate) async fn page(
     let mut page = api.cluster.source_page(application, request).await?;
     if !has_remainders {
         page.omit_extensions();
+    }
+    if !has_commands {
+        page.omit_commands();
     }
     Ok(page.to_bytes())
 }

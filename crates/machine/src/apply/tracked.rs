@@ -28,10 +28,11 @@ impl Machine {
         let output = self.apply_entry(index, payload, &mut tracked)?;
         let mut items = self.take_offset_changes();
         items.append(&mut tracker.item_changes()?);
+        let commands = tracker.command_changes();
         let changes = tracker.into_changes(&self.catalog)?;
         // Without a journal, the other nodes do not run this function.
         if !catalog.journals.is_empty() {
-            self.record_changes(index, &changes, &items, world.txn);
+            self.record_changes(index, (&changes, &commands), &items, world.txn);
             self.observe_changes(index, &changes, world.txn)?;
             // `catalog` is shared, so any update has replaced it with a copy.
             if !Arc::ptr_eq(&catalog, &self.catalog) {

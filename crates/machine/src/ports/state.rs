@@ -95,6 +95,9 @@ pub trait StateTxn: StateRead {
     /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default
     /// implementation does nothing, and is for types that store no streams.
     fn emit_batch(&mut self, _stream: &str, _base: crate::Offset, _batch: Bytes) {}
+    /// Marks the end of the writes of one command, timer or batch of background work. Only the transaction that fills
+    /// the journals needs this.
+    fn end_writes(&mut self) {}
 }
 
 /// A record of a stream.

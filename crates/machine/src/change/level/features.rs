@@ -206,6 +206,8 @@ features! {
     FencedUpgrades 5 "an upgrade that switches or is reverted during a cutover can lose values";
     /// The recorded addresses of the other cluster of a migration follow its members.
     MemberAddresses 5 "a migration or its revert fails if all members of the other cluster have been replaced";
+    /// The journal has each command's changes for a cluster that has handed over, which merges them one by one.
+    JournaledCommands 5 "a cluster revert misses a value that is changed and changed back within one log entry";
 }
 
 #[cfg(test)]

@@ -137,12 +137,13 @@ impl Machine {
                 self.emit(&stream, (Some(&key), &value), EVENT_VERSION_FIRST, txn);
             }
         }
-        let Some(mut updates) = updates.take() else {
-            return Ok(());
-        };
-        let unreadable = std::mem::take(&mut updates.unreadable);
-        self.apply_updates(*updates, stages, &tables.version.manifest.application, txn)?;
-        self.record_unreadable_rows(tables, unreadable, txn)
+        if let Some(mut updates) = updates.take() {
+            let unreadable = std::mem::take(&mut updates.unreadable);
+            self.apply_updates(*updates, stages, &tables.version.manifest.application, txn)?;
+            self.record_unreadable_rows(tables, unreadable, txn)?;
+        }
+        txn.end_writes();
+        Ok(())
     }
 
     fn apply_updates(

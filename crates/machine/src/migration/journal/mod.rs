@@ -82,12 +82,13 @@ fn load_remainders(
 /// Returns the keys and records of a change. A reverse migration merges a change with its own row, so it receives the
 /// previous row, and the deletion of a recreated row.
 fn records_of(
-    index: Index,
+    (index, command): (Index, u64),
     change: &TrackedChange,
     needs_before: bool,
 ) -> impl Iterator<Item = (&Bytes, JournalRecord)> {
     let mut record = JournalRecord {
         index,
+        command,
         table: change.table,
         before: None,
         after: change.after.clone(),
@@ -111,6 +112,7 @@ fn records_of(
 fn record_of_item(index: Index, item: &ItemChange) -> JournalRecord {
     JournalRecord {
         index,
+        command: 0,
         table: TIMER_TABLE,
         before: None,
         after: item.after.clone().map(image_of_item),
@@ -184,11 +186,12 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Adds the changes of the entry at `index` to the table digests and the journals.
+    /// Adds the changes of the entry at `index` to the table digests and the journals. If `commands` has changes of an
+    /// application, its journal gets those instead of the entry's net changes.
     pub(crate) fn record_changes(
         &mut self,
         index: Index,
-        changes: &[TrackedChange],
+        (changes, commands): (&[TrackedChange], &[Vec<TrackedChange>]),
         items: &[ItemChange],
         txn: &mut dyn StateTxn,
     ) {
@@ -196,10 +199,20 @@ impl Machine {
             changes.is_sorted_by(|one, next| (one.table, &one.key) < (next.table, &next.key)),
             "an entry has one change per row, ordered by table and key"
         );
-        let mut by_application: BTreeMap<String, Vec<&TrackedChange>> = BTreeMap::new();
+        let mut by_application: BTreeMap<String, Vec<(u64, &TrackedChange)>> = BTreeMap::new();
+        for (command, changes) in (0_u64..).zip(commands) {
+            for table in changes.chunk_by(|one, other| one.table == other.table) {
+                if let Some(application) = self.tracking.tables.get(&table[0].table) {
+                    let records = by_application.entry(application.clone()).or_default();
+                    records.extend(table.iter().map(|change| (command, change)));
+                }
+            }
+        }
+        let by_command: Vec<String> = by_application.keys().cloned().collect();
         for table in changes.chunk_by(|one, other| one.table == other.table) {
-            if let Some(application) = self.update_digest(table) {
-                by_application.entry(application).or_default().extend(table);
+            if let Some(application) = self.update_digest(table).filter(|it| !by_command.contains(it)) {
+                let records = by_application.entry(application).or_default();
+                records.extend(table.iter().map(|change| (0, change)));
             }
         }
         let items = items.iter().filter(|_| self.catalog.has(Feature::JournaledTimers));
@@ -218,7 +231,7 @@ impl Machine {
             let stream = journal_of(&application);
             let records = changes
                 .iter()
-                .flat_map(|change| records_of(index, change, needs_before));
+                .flat_map(|&(command, change)| records_of((index, command), change, needs_before));
             let own = items.iter().filter(|(owner, _)| *owner == application);
             let mut records = records
                 .chain(own.map(|(_, item)| (&item.key, record_of_item(index, item))))

@@ -371,6 +371,7 @@ impl PendingPage {
                 }
                 page.changes.push(SourceChange {
                     index: record.index,
+                    command: record.command,
                     table: table.position as u64,
                     key: key.clone(),
                     before,

@@ -24,6 +24,12 @@ pub(crate) struct Tracker<'a> {
     catalog: &'a Catalog,
     originals: BTreeMap<(TableId, Bytes), RowState>,
     deleted: BTreeSet<(TableId, Bytes)>,
+    /// The rows that the current command has written, each with whether it has deleted the row. Like the next two
+    /// fields, it covers only the applications whose journal has the changes of each command.
+    written: BTreeMap<(TableId, Bytes), bool>,
+    /// The rows that earlier commands have written, in their current state.
+    latest: BTreeMap<(TableId, Bytes), RowState>,
+    commands: Vec<Vec<TrackedChange>>,
     /// The hashes of the original items that a pre-copy follows.
     items: BTreeMap<Bytes, Option<u64>>,
     /// The first failure to read an original. `put` and `delete` cannot return it.
@@ -38,6 +44,9 @@ impl<'a> Tracker<'a> {
             catalog,
             originals: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            written: BTreeMap::new(),
+            latest: BTreeMap::new(),
+            commands: Vec::new(),
             items: BTreeMap::new(),
             error: None,
         }
@@ -52,6 +61,35 @@ impl<'a> Tracker<'a> {
         Ok(changes)
     }
 
+    /// Returns the changes of each command, in order. [`Tracker::into_changes`] reports any failure to read them.
+    pub(crate) fn command_changes(&mut self) -> Vec<Vec<TrackedChange>> {
+        self.end_writes();
+        std::mem::take(&mut self.commands)
+    }
+
+    fn record_command(&mut self) -> Result<(), StateError> {
+        let mut changes = Vec::new();
+        for (row, was_deleted) in std::mem::take(&mut self.written) {
+            // The entry may have set the table's first expiry time, which its initial catalog does not show.
+            let after = self.load_row(self.catalog, true, row.0, &row.1)?;
+            let before = self.latest.insert(row.clone(), after.clone());
+            let before = before.or_else(|| self.originals.get(&row).cloned());
+            changes.extend(change_of(row, before.unwrap_or_default(), after, was_deleted));
+        }
+        if !changes.is_empty() {
+            self.commands.push(changes);
+        }
+        Ok(())
+    }
+
+    /// Adds a row to the current command, if a cluster that has handed over needs the changes of each command.
+    fn record_write(&mut self, table: TableId, key: &[u8], is_deletion: bool) {
+        let needs_commands = |application: &String| self.catalog.records_for_revert(application);
+        if self.catalog.has(Feature::JournaledCommands) && self.tables.get(&table).is_some_and(needs_commands) {
+            *self.written.entry((table, Bytes::copy_from_slice(key))).or_default() |= is_deletion;
+        }
+    }
+
     /// Returns the rows that differ from their originals, ordered by table and key. `catalog` is the catalog at the end
     /// of the entry.
     pub(crate) fn into_changes(mut self, catalog: &Catalog) -> Result<Vec<TrackedChange>, StateError> {
@@ -59,28 +97,22 @@ impl<'a> Tracker<'a> {
             return Err(error);
         }
         let mut changes = Vec::with_capacity(self.originals.len());
-        for ((table, key), (before, remainders_before)) in std::mem::take(&mut self.originals) {
-            let (after, remainders_after) = self.load(catalog, table, &key)?;
-            let is_recreated = before.is_some() && after.is_some() && self.deleted.contains(&(table, key.clone()));
-            if before != after || is_recreated {
-                changes.push(TrackedChange {
-                    table,
-                    key,
-                    before,
-                    after,
-                    remainders: (remainders_before, remainders_after),
-                    is_recreated,
-                });
-            }
+        for (row, before) in std::mem::take(&mut self.originals) {
+            let (after, was_deleted) = (self.load(catalog, row.0, &row.1)?, self.deleted.contains(&row));
+            changes.extend(change_of(row, before, after, was_deleted));
         }
         Ok(changes)
     }
 
     fn load(&self, catalog: &Catalog, table: TableId, key: &[u8]) -> Result<RowState, StateError> {
+        self.load_row(catalog, catalog.expiring.contains(&table), table, key)
+    }
+
+    fn load_row(&self, catalog: &Catalog, expires: bool, table: TableId, key: &[u8]) -> Result<RowState, StateError> {
         let Some((application, row)) = self.tables.get(&table).zip(self.txn.get(table, key)?) else {
             return Ok(RowState::default());
         };
-        let expiring = catalog.expiring.contains(&table).then_some(application.as_str());
+        let expiring = expires.then_some(application.as_str());
         let image = image_of(&*self.txn, expiring, table, key, row)?;
         let remainders = load_remainders(&*self.txn, catalog.stores(application), table, key)?;
         Ok((Some(image), remainders))
@@ -93,6 +125,7 @@ impl<'a> Tracker<'a> {
                 "a row's original is saved before its deletion"
             );
             self.deleted.insert((table, Bytes::copy_from_slice(key)));
+            self.record_write(table, key, true);
         }
     }
 
@@ -115,6 +148,7 @@ impl<'a> Tracker<'a> {
         let Some((table, key)) = row.filter(|(table, _)| self.tables.contains_key(table)) else {
             return;
         };
+        self.record_write(table, key, false);
         let row = (table, Bytes::copy_from_slice(key));
         if self.originals.contains_key(&row) {
             return;
@@ -124,6 +158,20 @@ impl<'a> Tracker<'a> {
             Err(error) => self.error = self.error.take().or(Some(error)),
         }
     }
+}
+
+/// Returns `None` if the row is unchanged, and was not created again after a deletion.
+fn change_of(row: (TableId, Bytes), before: RowState, after: RowState, was_deleted: bool) -> Option<TrackedChange> {
+    let is_recreated = was_deleted && before.0.is_some() && after.0.is_some();
+    let is_changed = before.0 != after.0 || is_recreated;
+    is_changed.then_some(TrackedChange {
+        table: row.0,
+        key: row.1,
+        before: before.0,
+        after: after.0,
+        remainders: (before.1, after.1),
+        is_recreated,
+    })
 }
 
 impl StateRead for Tracker<'_> {
@@ -152,6 +200,7 @@ impl StateTxn for Tracker<'_> {
     fn insert(&mut self, table: TableId, key: &[u8], row: Row) {
         if self.tables.contains_key(&table) {
             (self.originals.entry((table, Bytes::copy_from_slice(key)))).or_default();
+            self.record_write(table, key, false);
         } else {
             self.before_write(table, key);
         }
@@ -183,5 +232,12 @@ impl StateTxn for Tracker<'_> {
 
     fn emit_batch(&mut self, stream: &str, base: Offset, batch: Bytes) {
         self.txn.emit_batch(stream, base, batch);
+    }
+
+    fn end_writes(&mut self) {
+        if let Err(error) = self.record_command() {
+            self.error = self.error.take().or(Some(error));
+        }
+        self.txn.end_writes();
     }
 }

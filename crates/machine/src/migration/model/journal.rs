@@ -172,7 +172,8 @@ record!(TableDigest {
 /// The encoded remainders of one row, by store.
 pub(crate) type RowRemainders = BTreeMap<TableId, Bytes>;
 
-/// A change that an entry made to a row or to its expiry time. `before` and `after` differ, unless the row is recreated.
+/// A change that an entry or a command made to a row or to its expiry time. `before` and `after` differ, unless the row
+/// is recreated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TrackedChange {
     pub(crate) table: TableId,
@@ -189,8 +190,10 @@ pub(crate) struct TrackedChange {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JournalRecord {
     pub(crate) index: Index,
+    /// See [`SourceChange::command`]. It is encoded last, and only if it is not zero.
+    pub(crate) command: u64,
     pub(crate) table: TableId,
-    /// The row before the entry. It is recorded only while a reader [needs it](JournalReader::at_switch).
+    /// The row before the change. It is recorded only while a reader [needs it](JournalReader::at_switch).
     pub(crate) before: Option<RowImage>,
     pub(crate) after: Option<RowImage>,
     /// Whether this is the entry's last record.
@@ -208,9 +211,13 @@ impl Codec for JournalRecord {
         self.before.encode(out);
         self.after.encode(out);
         self.is_last.encode(out);
-        if !self.remainders.0.is_empty() || !self.remainders.1.is_empty() || self.has_expired.is_some() {
+        let has_remainders = !self.remainders.0.is_empty() || !self.remainders.1.is_empty();
+        if has_remainders || self.has_expired.is_some() || self.command > 0 {
             self.remainders.encode(out);
             self.has_expired.encode(out);
+        }
+        if self.command > 0 {
+            self.command.encode(out);
         }
     }
 
@@ -231,6 +238,7 @@ impl Codec for JournalRecord {
             } else {
                 None
             },
+            command: if reader.left() > 0 { Codec::decode(reader)? } else { 0 },
         })
     }
 }
@@ -312,8 +320,7 @@ pub struct SourcePage {
     /// The source's active version of the application.
     pub version: Version,
     pub status: PageStatus,
-    /// The changes to the requested tables, in log order. An entry has at most one change for each row, except that a
-    /// deletion can precede the row's creation.
+    /// The changes to the requested tables, in log order. An entry can have several changes of one row.
     pub changes: Vec<SourceChange>,
     /// The entry whose changes continue in the next page, if any.
     pub partial_entry: Option<Index>,
@@ -339,6 +346,11 @@ record!(SourcePage {
 impl SourcePage {
     pub(crate) fn is_gap(&self) -> bool {
         self.status == PageStatus::Gap
+    }
+
+    /// Removes the numbers of commands, which a reader below level 5 cannot decode.
+    pub fn omit_commands(&mut self) {
+        self.changes.iter_mut().for_each(|change| change.command = 0);
     }
 
     /// Removes the fields of rows that a reader below level 4 cannot decode.
@@ -416,7 +428,8 @@ impl SourceRow {
     }
 }
 
-/// Precedes the fields that level 4 has added. No shape has this number, so other rows keep the encoding of level 3.
+/// Precedes the fields that later levels have added to rows and changes. No shape or table position has this number, so
+/// values without those fields keep the encoding of level 3.
 const EXTENSION: u64 = 1 << 16;
 
 impl Codec for SourceRow {
@@ -460,18 +473,44 @@ record!(LaterValues { shape, items });
 pub struct SourceChange {
     /// The source entry. All changes of one entry must become visible together.
     pub index: Index,
+    /// A number that the changes of one command share within the entry. It is zero if the source has recorded only the
+    /// entry's net changes.
+    pub command: u64,
     /// The table's position in the request.
     pub table: u64,
     pub key: Bytes,
-    /// The row before the entry, if it existed. Set only for a reader that has handed over to the source.
+    /// The row before the change, if it existed. Set only for a reader that has handed over to the source.
     pub before: Option<SourceRow>,
-    /// The row after the entry, or `None` if it was deleted.
+    /// The row after the change, or `None` if it was deleted.
     pub after: Option<SourceRow>,
 }
-record!(SourceChange {
-    index,
-    table,
-    key,
-    before,
-    after
-});
+
+impl Codec for SourceChange {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.index.encode(out);
+        if self.command > 0 || self.table == EXTENSION {
+            put_varint(EXTENSION, out);
+            self.command.encode(out);
+        }
+        self.table.encode(out);
+        self.key.encode(out);
+        self.before.encode(out);
+        self.after.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let index = Codec::decode(reader)?;
+        let (command, table): (u64, u64) = match reader.varint()? {
+            EXTENSION => Codec::decode(reader)?,
+            table => (0, table),
+        };
+        Ok(SourceChange {
+            index,
+            command,
+            table,
+            key: Codec::decode(reader)?,
+            before: Codec::decode(reader)?,
+            after: Codec::decode(reader)?,
+        })
+    }
+}

@@ -14,7 +14,7 @@ use crate::command::imports::Imports;
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::migration::journal::tracker::Tracker;
-use crate::migration::model::journal::SourceRow;
+use crate::migration::model::journal::{RowImage, SourceRow};
 use crate::migration::model::replication::{SourceState, TargetState};
 use crate::migration::rows::violation;
 use crate::state::machine::{Machine, World};
@@ -109,7 +109,9 @@ pub(super) struct Batch<'b> {
     pub(super) state: &'b dyn StateRead,
     pub(super) imports: Imports<'b>,
     pub(super) staged: Staged,
-    /// The local rows that the batch affects.
+    /// The local rows that the earlier rounds have written or deleted. `state` does not have those writes yet.
+    pub(super) written: BTreeMap<RowId, Option<RowImage>>,
+    /// The local rows that the current round affects.
     pub(super) rows: BTreeMap<RowId, LocalRow>,
     /// The local rows that each source row maps to, by table position and key. Empty unless values are retained.
     pub(super) claimed: BTreeMap<(usize, Bytes), Vec<RowId>>,
@@ -182,6 +184,18 @@ impl Machine {
         updates: &[Update],
         world: &mut World<'_>,
     ) -> Result<(), Fault> {
+        self.apply_rounds(pass, updates, &[updates.len()], world)
+    }
+
+    /// Like [`Machine::apply_batch`], for updates that are divided into rounds of the given lengths. A round has at
+    /// most one update for each source row, and sees the writes of the earlier rounds.
+    pub(super) fn apply_rounds(
+        &mut self,
+        pass: &mut Pass<'_>,
+        updates: &[Update],
+        lengths: &[usize],
+        world: &mut World<'_>,
+    ) -> Result<(), Fault> {
         let Some(first) = updates.first() else {
             return Ok(());
         };
@@ -203,12 +217,22 @@ impl Machine {
             state,
             imports: Imports::new(WritePath::new(&origin, &tables, state, world.converter, pass.time)),
             staged: Staged::default(),
+            written: BTreeMap::new(),
             rows: BTreeMap::new(),
             claimed: BTreeMap::new(),
             displaced_parts: Vec::new(),
         };
-        batch.compute(updates)?;
-        batch.write_with_later_values(&catalog, updates)?;
+        let (mut rest, mut affected) = (updates, BTreeMap::new());
+        for length in lengths {
+            let (round, later) = rest.split_at(*length);
+            batch.compute(round)?;
+            batch.write_with_later_values(&catalog, round)?;
+            affected.extend(std::mem::take(&mut batch.rows));
+            batch.claimed.clear();
+            batch.displaced_parts.clear();
+            rest = later;
+        }
+        batch.rows = affected;
         batch.index_rows(updates)?;
         let Batch { imports, staged, .. } = batch;
         let mut writes = imports.into_path().take_writes();

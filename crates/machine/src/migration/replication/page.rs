@@ -50,6 +50,7 @@ impl Machine {
             needs_rescan: false,
             retains_values: running.retains_values(),
             combines_expiry: catalog.has(Feature::Remainders),
+            replays_commands: running.origin.is_reverse && catalog.has(Feature::JournaledCommands),
             listed: running.listed_tables(),
         };
         self.begin_schedule_page(change, pass.plan, (request, page), world)?;
@@ -175,37 +176,48 @@ impl Machine {
         Ok(())
     }
 
-    /// Applies the net effect of consecutive changes atomically. Commands follow one by one, and are not repeated if
-    /// the group is retried.
+    /// Applies consecutive changes atomically. The rows of tables with a command follow one by one, and are not
+    /// repeated if the group is retried.
     fn apply_group(
         &mut self,
         pass: &mut Pass<'_>,
         changes: &[SourceChange],
         world: &mut World<'_>,
     ) -> Result<(), Fault> {
-        let mut net = BTreeMap::new();
-        for change in changes.iter().filter(|it| it.table < pass.plan.tables.len() as u64) {
-            let row = net.entry((change.table as usize, &change.key));
-            let (_, after, was_deleted) = row.or_insert((&change.before, &change.after, false));
-            (*after, *was_deleted) = (&change.after, *was_deleted || change.after.is_none());
+        if !self.replay_commands(pass, changes, world)? {
+            let updates = net_updates(pass, changes).into_iter();
+            let (commands, writes): (Vec<_>, Vec<_>) = updates.partition(|update| pass.has_command(update.position));
+            self.apply_batch(pass, &writes, world)?;
+            self.apply_each(pass, &commands, world)?;
         }
-        // A scan reads the current state of the rows that it has not reached yet.
-        net.retain(|(position, key), _| has_passed(pass.state.sources[*position].scan.as_ref(), key));
-        let updates = net
-            .into_iter()
-            .map(|((position, key), (before, after, was_deleted))| Update {
-                position,
-                key: key.clone(),
-                cause: UpdateCause::Changed {
-                    before: before.clone(),
-                    after: after.clone(),
-                    is_recreated: was_deleted && after.is_some() && pass.retains_values,
-                },
-            });
-        let (commands, writes): (Vec<_>, Vec<_>) = updates.partition(|update| pass.has_command(update.position));
-        self.apply_batch(pass, &writes, world)?;
-        self.apply_each(pass, &commands, world)?;
         Ok(self.apply_schedule_changes(pass.plan, changes, world)?)
+    }
+
+    /// Applies the changes of several source commands as one batch, with a round for each command. Returns `false` if
+    /// it has applied nothing, so that the caller must apply their net effect.
+    fn replay_commands(
+        &mut self,
+        pass: &mut Pass<'_>,
+        changes: &[SourceChange],
+        world: &mut World<'_>,
+    ) -> Result<bool, Stop> {
+        if !pass.replays_commands {
+            return Ok(false);
+        }
+        let commands = changes.chunk_by(|one, next| (one.index, one.command) == (next.index, next.command));
+        let rounds = commands.map(|command| net_updates(pass, command));
+        let rounds: Vec<Vec<Update>> = rounds.filter(|round| !round.is_empty()).collect();
+        if rounds.len() < 2 {
+            return Ok(false);
+        }
+        let lengths: Vec<usize> = rounds.iter().map(Vec::len).collect();
+        let updates: Vec<Update> = rounds.into_iter().flatten().collect();
+        match self.apply_rounds(pass, &updates, &lengths, world) {
+            Ok(()) => Ok(true),
+            // A later command may have corrected the row.
+            Err(Fault::Stuck(..)) => Ok(false),
+            Err(Fault::Stop(stop)) => Err(stop),
+        }
     }
 
     pub(super) fn discard_chunks(&mut self, state: &mut Replication, txn: &mut dyn StateTxn) -> Result<(), StateError> {
@@ -303,6 +315,30 @@ impl Machine {
         }
         catalog.store_replication(change, state);
     }
+}
+
+/// Returns the net effect of consecutive changes on the rows of the planned tables.
+fn net_updates(pass: &Pass<'_>, changes: &[SourceChange]) -> Vec<Update> {
+    let mut net = BTreeMap::new();
+    for change in changes.iter().filter(|it| it.table < pass.plan.tables.len() as u64) {
+        let row = net.entry((change.table as usize, &change.key));
+        let (_, after, was_deleted) = row.or_insert((&change.before, &change.after, false));
+        (*after, *was_deleted) = (&change.after, *was_deleted || change.after.is_none());
+    }
+    // A scan reads the current state of the rows that it has not reached yet.
+    net.retain(|(position, key), _| has_passed(pass.state.sources[*position].scan.as_ref(), key));
+    let updates = net
+        .into_iter()
+        .map(|((position, key), (before, after, was_deleted))| Update {
+            position,
+            key: key.clone(),
+            cause: UpdateCause::Changed {
+                before: before.clone(),
+                after: after.clone(),
+                is_recreated: was_deleted && after.is_some() && pass.retains_values,
+            },
+        });
+    updates.collect()
 }
 
 /// Returns whether the source may have corrected a stuck row in a change that only a scan can reach: one after this

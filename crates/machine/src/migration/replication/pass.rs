@@ -31,6 +31,8 @@ pub(super) struct Pass<'p> {
     pub(super) retains_values: bool,
     /// Whether a merged row gets the latest expiry time of its parts, instead of that of the last one written.
     pub(super) combines_expiry: bool,
+    /// Whether the changes of an entry are merged command by command, instead of by their net effect.
+    pub(super) replays_commands: bool,
     /// The positions of the tables whose scans need a list of the earlier source rows. See `unscanned.rs`.
     pub(super) listed: Vec<usize>,
 }

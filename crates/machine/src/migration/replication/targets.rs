@@ -54,8 +54,11 @@ impl Batch<'_> {
         Ok(self.rows.entry(id.clone()).or_insert(local))
     }
 
-    /// Returns a local row as it was before the batch.
+    /// Returns a local row as it was before the current round of the batch.
     pub(super) fn stored_image(&self, id: &RowId) -> Result<Option<RowImage>, StateError> {
+        if let Some(written) = self.written.get(id) {
+            return Ok(written.clone());
+        }
         match self.pass.target(id.0).and_then(|target| target.table) {
             Some(table) => load_image(self.state, &self.pass.plan.application, table, &id.1),
             None => Ok(None),
@@ -375,6 +378,9 @@ impl Batch<'_> {
         let is_changed = local.row.image != local.stored || local.is_recreated;
         let written = self.store_with_remainders(id, local, is_changed);
         let written = written.map_err(|misuse| Fault::of(*position, key, misuse))?;
+        if is_changed && self.pass.replays_commands {
+            self.written.insert(id.clone(), written.clone());
+        }
         if is_changed {
             let progress = &mut self.counters(*position).1;
             match written {

@@ -88,7 +88,9 @@ impl Copier {
     async fn fetch(&self, source: &Admin, plan: &PlanMigration, request: PageRequest) -> Result<Fetched, Error> {
         let requested_at = self.watch.now();
         let (application, body) = (&plan.application, request.to_bytes().into());
-        let encoded = if plan.follow && self.watch.catalog().has(Feature::Remainders) {
+        let encoded = if plan.follow && plan.since.is_some() && self.watch.catalog().has(Feature::JournaledCommands) {
+            source.journal_page_with_commands(application, body).await?
+        } else if plan.follow && self.watch.catalog().has(Feature::Remainders) {
             source.journal_page_with_remainders(application, body).await?
         } else {
             source.journal_page(application, body).await?

@@ -122,6 +122,7 @@ const STEPS: &[Step] = &[
             Feature::FencedTrims,
             Feature::FencedUpgrades,
             Feature::MemberAddresses,
+            Feature::JournaledCommands,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

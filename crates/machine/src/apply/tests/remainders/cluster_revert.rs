@@ -381,3 +381,73 @@ fn joined_row_expires_with_its_last_part() {
         assert_eq!(clusters.serving.rows("whole"), json!({"one": {"a": 1, "b": 1}}));
     }
 }
+
+/// Sends the commands in entries of `size` after a cutover, and returns the follower's rows and displaced values.
+fn after_commands(mut clusters: Clusters, table: &str, commands: &[Value], size: usize) -> (Value, Vec<String>) {
+    for entry in commands.chunks(size) {
+        let outcomes = clusters.serving.send_all(entry);
+        assert!(
+            outcomes.iter().all(|it| matches!(it, Outcome::Applied(_))),
+            "{outcomes:?}"
+        );
+    }
+    // Pages end within entries.
+    while clusters.apply_page(3) {}
+    clusters.catch_up();
+    assert_eq!(clusters.replication().resynchronizations, 0);
+    (
+        clusters.following.rows(table),
+        clusters.following.retained(Purpose::Displaced),
+    )
+}
+
+fn with_held_orders(levels: [Level; 2], layout: &Layout) -> Clusters {
+    let mut clusters = clusters_at(levels, [&first(), layout]);
+    for key in ["a", "b", "c"] {
+        clusters.serving.put("orders", key, old("held", 1, 7));
+    }
+    clusters.switch();
+    clusters
+}
+
+#[test]
+fn revert_is_independent_of_batching() {
+    for layout in [reshaped(), moved(), renamed()] {
+        let (name, open, sold) = (&layout.tables[0].name, new("open", 1, "USD"), new("sold", 1, "USD"));
+        let commands = [
+            json!([[name, "a", sold], [name, "c", null]]),
+            // No other command can see a value that its own command overwrites.
+            json!([[name, "b", sold], [name, "b", new("open", 2, "USD")]]),
+            json!([[name, "a", open], [name, "d", sold]]),
+            json!([[name, "c", open], [name, "d", null]]),
+        ];
+        let rows = json!({"a": old("open", 1, 7), "b": old("held", 2, 7), "c": old("open", 1, 0)});
+        let expected = (rows, vec![r#"a/status="held""#.to_owned()]);
+        for size in 1..=commands.len() {
+            let clusters = with_held_orders([LEVEL_MAX; 2], &layout);
+            assert_eq!(after_commands(clusters, "orders", &commands, size), expected, "{size}");
+        }
+    }
+}
+
+#[test]
+fn joined_parts_are_independent_of_batching() {
+    let commands = [
+        json!([["users", "a", {"n": 1}], ["/until/users", "a", 90_000]]),
+        json!([["codes", "a", {"code": 5}], ["codes", "b", {"code": 6}]]),
+        json!([["users", "a", {"n": 2}], ["codes", "b", null]]),
+        json!([["users", "b", {"n": 3}]]),
+    ];
+    let [separate, batched] = [1, 4].map(|size| after_commands(splitting(), "users", &commands, size));
+    assert_eq!(separate.0, json!({"a": {"n": 2, "code": 5}, "b": {"n": 3}}));
+    assert_eq!(separate, batched);
+}
+
+#[test]
+fn level_4_merges_net_changes() {
+    let commands = ["sold", "open"].map(|status| json!([["orders", "a", new(status, 1, "USD")]]));
+    for levels in [[Level(4), LEVEL_MAX], [LEVEL_MAX, Level(4)]] {
+        let (rows, _) = after_commands(with_held_orders(levels, &moved()), "orders", &commands, 2);
+        assert_eq!(rows["a"], old("held", 1, 7));
+    }
+}

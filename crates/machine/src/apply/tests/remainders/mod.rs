@@ -200,7 +200,12 @@ impl Shop {
     }
 
     fn send(&mut self, writes: Value) -> Outcome {
-        let request = Request {
+        self.send_all(&[writes]).remove(0)
+    }
+
+    /// Sends several commands in one entry.
+    fn send_all(&mut self, commands: &[Value]) -> Vec<Outcome> {
+        let request = |writes: &Value| Request {
             caller: None,
             request_key: None,
             idempotency_key: None,
@@ -209,8 +214,8 @@ impl Shop {
             version: 1,
             payload: writes.to_string().into(),
         };
-        match self.apply(Body::Requests(vec![request])) {
-            Output::Replies(mut replies) => replies.remove(0).outcome,
+        match self.apply(Body::Requests(commands.iter().map(request).collect())) {
+            Output::Replies(replies) => replies.into_iter().map(|reply| reply.outcome).collect(),
             other => panic!("{other:?}"),
         }
     }
