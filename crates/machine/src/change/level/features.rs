@@ -208,6 +208,8 @@ features! {
     MemberAddresses 5 "a migration or its revert fails if all members of the other cluster have been replaced";
     /// The journal has each command's changes for a cluster that has handed over, which merges them one by one.
     JournaledCommands 5 "a cluster revert misses a value that is changed and changed back within one log entry";
+    /// Migrations detect rows that a reverse map sends to the same field of one row.
+    MapOverlaps 5 "a cluster revert retains only one of the rows that a reverse map sends to the same field";
 }
 
 #[cfg(test)]

@@ -59,18 +59,37 @@ impl Imports<'_> {
         key: &[u8],
         row: &RowImage,
     ) -> Result<Vec<(&'m str, Bytes)>, Misuse> {
-        let mut keys = Vec::new();
+        let outputs = self.map_outputs(table, key, row)?;
+        Ok(outputs.into_iter().map(|output| (output.table, output.key)).collect())
+    }
+
+    /// Like [`Self::map_keys`], but also returns the documents and parts that the programs output. A move changes only
+    /// their tables and keys.
+    pub(crate) fn map_outputs<'m>(
+        &mut self,
+        table: MappedTable<'m>,
+        key: &[u8],
+        row: &RowImage,
+    ) -> Result<Vec<Output<'m>>, Misuse> {
+        let mut outputs = Vec::new();
         for output in self.run_programs(table, key, row, &[])? {
             if !table.mapping.consumes(output.table) {
-                keys.push((output.table, output.key));
+                outputs.push(output);
                 continue;
             }
             for one in table.mapping.moves_from(output.table) {
                 let key = self.moved_key(one, &output.key, &output.document)?;
-                keys.extend(key.map(|key| (one.target, key)));
+                outputs.extend(key.map(|key| Output {
+                    table: one.target,
+                    key,
+                    document: output.document.clone(),
+                    shape: output.shape,
+                    expires_at: output.expires_at,
+                    patch: None,
+                }));
             }
         }
-        Ok(keys)
+        Ok(outputs)
     }
 
     fn in_target_shape(&mut self, output: Output<'_>) -> Result<MappedRow, Misuse> {

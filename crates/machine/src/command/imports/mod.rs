@@ -29,6 +29,7 @@ use crate::{
 
 pub(crate) use foreign::ForeignWrite;
 pub(crate) use groups::CopiedRow;
+pub(crate) use programs::Output as MapOutput;
 
 /// Maps the rows of another cluster or of a file to local rows, and writes them.
 pub(crate) struct Imports<'a> {

@@ -23,14 +23,14 @@ const OUTPUT_MEMBERS: [&str; 8] = [
 ];
 
 /// A row after the table's programs, and before the moves.
-pub(super) struct Output<'m> {
-    pub(super) table: &'m str,
-    pub(super) key: Bytes,
-    pub(super) document: Bytes,
+pub(crate) struct Output<'m> {
+    pub(crate) table: &'m str,
+    pub(crate) key: Bytes,
+    pub(crate) document: Bytes,
     /// The document's shape, or `None` if a program created the document, which is then not converted.
-    pub(super) shape: Option<Shape>,
-    pub(super) expires_at: Option<TimeMs>,
-    pub(super) patch: Option<Patch>,
+    pub(crate) shape: Option<Shape>,
+    pub(crate) expires_at: Option<TimeMs>,
+    pub(crate) patch: Option<Patch>,
 }
 
 impl Imports<'_> {

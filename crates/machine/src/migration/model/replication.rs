@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::journal::{JournalCursor, PageRequest, RowsDigest, SourcePage};
 use super::mapping::Mapping;
+use crate::log::codec::{Codec, Error, Reader};
 use crate::{ChangeId, ClusterId, Index, MigrationTable, PlanMigration, Shape, TableId, Version, record, variants};
 
 /// The options of a verified migration.
@@ -181,25 +182,72 @@ pub struct SourceState {
     pub selection: u64,
     /// Whether an earlier migration copied rows with another `selection`, and this one has not mapped them all yet.
     pub has_new_selection: bool,
+    /// In a reverse migration, the number of current source rows whose part of a local row another source row has
+    /// overwritten.
+    pub overwritten: u64,
+    /// The key of the row that was last overwritten or, in a forward migration, last found to have outputs that would
+    /// overwrite each other in a revert. The row may have been fixed since. Empty below level 5.
+    pub overlap_key: Bytes,
 }
-record!(SourceState {
-    consumed,
-    filtered,
-    skipped,
-    untraced,
-    irreversible,
-    irreversible_key,
-    transformed,
-    retried,
-    space,
-    scan,
-    since,
-    digest,
-    shape,
-    sent_shapes,
-    selection,
-    has_new_selection
-});
+
+/// Added to the byte of [`SourceState::has_new_selection`] if the fields of level 5 follow.
+const HAS_OVERLAP: u8 = 2;
+
+impl Codec for SourceState {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.consumed.encode(out);
+        self.filtered.encode(out);
+        self.skipped.encode(out);
+        self.untraced.encode(out);
+        self.irreversible.encode(out);
+        self.irreversible_key.encode(out);
+        self.transformed.encode(out);
+        self.retried.encode(out);
+        self.space.encode(out);
+        self.scan.encode(out);
+        self.since.encode(out);
+        self.digest.encode(out);
+        self.shape.encode(out);
+        self.sent_shapes.encode(out);
+        self.selection.encode(out);
+        let has_overlap = self.overwritten > 0 || !self.overlap_key.is_empty();
+        out.push(u8::from(self.has_new_selection) | if has_overlap { HAS_OVERLAP } else { 0 });
+        if has_overlap {
+            self.overwritten.encode(out);
+            self.overlap_key.encode(out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let mut state = SourceState {
+            consumed: Codec::decode(reader)?,
+            filtered: Codec::decode(reader)?,
+            skipped: Codec::decode(reader)?,
+            untraced: Codec::decode(reader)?,
+            irreversible: Codec::decode(reader)?,
+            irreversible_key: Codec::decode(reader)?,
+            transformed: Codec::decode(reader)?,
+            retried: Codec::decode(reader)?,
+            space: Codec::decode(reader)?,
+            scan: Codec::decode(reader)?,
+            since: Codec::decode(reader)?,
+            digest: Codec::decode(reader)?,
+            shape: Codec::decode(reader)?,
+            sent_shapes: Codec::decode(reader)?,
+            selection: Codec::decode(reader)?,
+            ..SourceState::default()
+        };
+        let flags = reader.byte()?;
+        if flags > HAS_OVERLAP + 1 {
+            return Err(reader.invalid("a source table has unknown flags"));
+        }
+        state.has_new_selection = flags & 1 != 0;
+        if flags & HAS_OVERLAP != 0 {
+            (state.overwritten, state.overlap_key) = Codec::decode(reader)?;
+        }
+        Ok(state)
+    }
+}
 
 impl SourceState {
     /// Restarts the table's scan. A reverse migration has no records to merge the scan with, so it resets its counts.

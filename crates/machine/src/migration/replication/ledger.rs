@@ -88,6 +88,11 @@ pub(super) enum Status {
     },
     /// The row is copied, but the reverse mapping does not lead back to it.
     Irreversible,
+    /// Another source row has overwritten this row's part of a local row, in the reverse migration that follows the
+    /// switch at this index.
+    Overwritten {
+        switch: Option<Index>,
+    },
 }
 variants!(Status {
     1 Pending {},
@@ -96,6 +101,7 @@ variants!(Status {
     4 Skipped { rules },
     5 LeftOut { switch, is_skipped },
     6 Irreversible {},
+    7 Overwritten { switch },
 });
 
 /// A local row, or a part of one, that a source row maps to.

@@ -98,7 +98,7 @@ impl Batch<'_> {
 
     /// Returns a local row as it was before the batch, in the active shape. It includes a row that has expired, because
     /// this cluster may lag behind the write that has extended its life.
-    fn actual_image(&mut self, id: &RowId) -> Result<Option<RowImage>, Misuse> {
+    pub(super) fn actual_image(&mut self, id: &RowId) -> Result<Option<RowImage>, Misuse> {
         let Some(stored) = self.stored_image(id)? else {
             return Ok(None);
         };

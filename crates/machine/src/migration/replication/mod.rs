@@ -15,6 +15,7 @@ mod later_values;
 mod layouts;
 mod ledger;
 mod merge;
+mod overlaps;
 mod page;
 mod pass;
 mod plan;

@@ -16,7 +16,7 @@ pub(super) struct Pass<'p> {
     pub(super) time: TimeMs,
     pub(super) plan: &'p PlanMigration,
     pub(super) origin: &'p Origin,
-    /// The reverse mapping, if some rows must be checked against it.
+    /// The mapping of the opposite direction, if some rows must be checked against it.
     pub(super) inverse: Option<Inverse>,
     pub(super) ledger: Ledger,
     pub(super) state: Replication,

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::batch::{Batch, Fault, Update, UpdateCause};
 use super::ledger::{Output, SourceRecord, Status};
 use super::merge::Bases;
+use super::overlaps::Parts;
 use super::sources::Claim;
 use super::targets::has_expired;
 use crate::migration::model::journal::SourceRow;
@@ -25,7 +26,7 @@ impl Batch<'_> {
         let mut claims = Vec::with_capacity(updates.len());
         // Whether each claim needs a key that no other row has.
         let mut are_new = Vec::with_capacity(updates.len());
-        let (mut bases, mut recreated) = (Bases::new(), BTreeSet::new());
+        let (mut bases, mut recreated, mut parts) = (Bases::new(), BTreeSet::new(), Parts::new());
         for update @ Update { position, key, cause } in updates {
             let pass = self.pass;
             let changes_keys = pass.state.mapping.changes_keys(&pass.plan.tables[*position], *position);
@@ -57,6 +58,7 @@ impl Batch<'_> {
                 Some(known) => known,
                 None => self.scanned_outputs(update, &claims[first_claim..])?,
             };
+            self.add_parts(update, status, (&old_outputs, &claims[first_claim..]), &mut parts);
             if is_mapped {
                 let added = self.add_bases(update, (&old_outputs, &claims[first_claim..]), &mut bases);
                 added.map_err(|misuse| Fault::of(*position, key, misuse))?;
@@ -87,7 +89,7 @@ impl Batch<'_> {
         }
         self.merge(bases)?;
         self.delete_emptied_rows(&|_| true);
-        Ok(())
+        self.record_overwritten_rows(parts, updates)
     }
 
     /// Adds the outputs of a row to `claims`. Returns `false` if the row is skipped or filtered.

@@ -313,7 +313,7 @@ impl Batch<'_> {
                 Status::Filtered => counters.filtered = counters.filtered.saturating_add_signed(step),
                 Status::Skipped { .. } => counters.skipped = counters.skipped.saturating_add_signed(step),
                 Status::Irreversible => counters.irreversible = counters.irreversible.saturating_add_signed(step),
-                Status::Pending | Status::Copied | Status::LeftOut { .. } => {}
+                Status::Pending | Status::Copied | Status::LeftOut { .. } | Status::Overwritten { .. } => {}
             }
         }
         source.status = status;

@@ -60,7 +60,7 @@ pub struct TakeoverFlags {
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
     /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:CAUSE for rows
-    /// that are filtered, skipped, irreversible, untraced or stale; can be repeated
+    /// that are filtered, skipped, irreversible, overlapping, untraced or stale; can be repeated
     #[arg(long, alias = "leave", visible_alias = "accept", value_name = "NAME")]
     pub exclude: Vec<String>,
     /// List what would stay behind, change or remain unverified, and change nothing

@@ -123,6 +123,7 @@ const STEPS: &[Step] = &[
             Feature::FencedUpgrades,
             Feature::MemberAddresses,
             Feature::JournaledCommands,
+            Feature::MapOverlaps,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

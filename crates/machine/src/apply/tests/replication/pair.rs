@@ -13,6 +13,8 @@ pub(super) const EXPIRES: &str = "/until/notes";
 /// key in its field `from`, if there is one. `part` writes the field that is named after the row's key to the row `all`.
 /// `join` outputs the document that the row has looked up. `strict` fails on a document that contains `bad`. `odd`
 /// selects the documents that contain `odd`. `.to` and `.from` are the key programs of a move.
+/// `children` outputs the row `KEY/NAME` for each member of the field `all`. `shared` writes such a row back to that
+/// whole field, and `separate` to its own member.
 fn programs(program: &str, input: &str) -> CallOutcome {
     let field = |pointer| {
         let found = json::find(input.as_bytes(), pointer).map_or(&b"null"[..], json::value);
@@ -20,7 +22,20 @@ fn programs(program: &str, input: &str) -> CallOutcome {
     };
     let document = field("/document");
     let with_key = |pointer| format!(r#"{{"key":{},"document":{document}}}"#, field(pointer));
+    let key = field("/key");
+    let key = key.trim_matches('"');
+    let (parent, member) = key.split_once('/').unwrap_or_default();
+    let in_parent = |pointer: &str| format!(r#"{{"key":"{parent}","document":{document},"fields":["{pointer}"]}}"#);
     let output = match program {
+        "[children\n]" => {
+            let members: BTreeMap<String, u64> = serde_json::from_str(&field("/document/all")).unwrap_or_default();
+            let children = members
+                .iter()
+                .map(|(name, value)| format!(r#"{{"key":"{key}/{name}","document":{{"all":{{"{name}":{value}}}}}}}"#));
+            children.collect::<Vec<_>>().join(",")
+        }
+        "[shared\n]" => in_parent("/all"),
+        "[separate\n]" => in_parent(&format!("/all/{member}")),
         ".to" => return CallOutcome::Done(field("/document/to").into()),
         ".from" => return CallOutcome::Done(field("/document/from").into()),
         "[ref\n]" => field("/document/ref"),

@@ -97,3 +97,61 @@ fn takeover_requires_key_programs_from_level_4() {
     level::enable(&mut pair.target, Feature::Remainders);
     assert!(matches!(pair.target.entry(step), Err(Stop::Park(_))));
 }
+
+/// Returns a pair whose map gives `a` two children, and `b` one.
+fn with_children(reverse_map: &str) -> Pair {
+    let mut pair = with_rows(&[r#"a {"all":{"x":1,"y":2}}"#, r#"b {"all":{"x":3}}"#]);
+    pair.mapping = with_maps("children", reverse_map);
+    pair
+}
+
+#[test]
+fn overlap_is_reported_before_the_switch() {
+    for (reverse_map, has_feature, key) in [("shared", true, "a"), ("separate", true, ""), ("shared", false, "")] {
+        let mut pair = with_children(reverse_map);
+        if has_feature {
+            level::enable(&mut pair.target, Feature::MapOverlaps);
+        }
+        pair.migrate(true);
+        assert_eq!(irreversible(&pair), 0);
+        let source = &pair.state().sources[0];
+        assert_eq!(source.overlap_key, key, "{reverse_map}");
+        assert_eq!(
+            &Replication::from_bytes(&pair.state().to_bytes()).unwrap(),
+            pair.state()
+        );
+    }
+}
+
+#[test]
+fn overwritten_rows_count_until_resolved() {
+    for (reverse_map, has_feature) in [("shared", true), ("separate", true), ("shared", false)] {
+        let mut pair = with_children(reverse_map);
+        if has_feature {
+            level::enable(&mut pair.source, Feature::MapOverlaps);
+        }
+        pair.migrate(true);
+        pair.switch_and_reverse();
+        let steps: [(&[&str], u64); 7] = [
+            (&[r#"b/x {"all":{"x":4}}"#], 0),
+            (&[r#"a/z {"all":{"z":5}}"#], 2),
+            (&[r#"a/x {"all":{"x":6}}"#], 2),
+            // The deletions also remove the field with the value of `a/x`.
+            (&["a/y gone", "a/z gone"], 1),
+            (&[r#"a/x {"all":{"x":7}}"#], 0),
+            (&[r#"c/x {"all":{"x":8}}"#, r#"c/y {"all":{"y":9}}"#], 1),
+            (&["c/x gone", "c/y gone"], 0),
+        ];
+        for (rows, count) in steps {
+            assert!(write(&mut pair.source, rows));
+            pair.catch_up();
+            let count = if has_feature && reverse_map == "shared" {
+                count
+            } else {
+                0
+            };
+            assert_eq!(pair.state().sources[0].overwritten, count, "{reverse_map} {rows:?}");
+        }
+        assert_eq!(pair.verified(), [r#"a {"all":{"x":7}}"#, r#"b {"all":{"x":4}}"#]);
+    }
+}

@@ -24,6 +24,11 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
             findings.extend(target_only(assessment, migration, replication));
             findings.extend(untraced(migration, replication));
             findings.extend(irreversible(migration, replication));
+            let tables = migration.plan.tables.iter().zip(&replication.sources);
+            findings.extend(tables.filter_map(|(spec, source)| {
+                let table = format!("{}.{}", migration.plan.application, spec.from);
+                overlap(&table, migration.plan.since.is_some(), source)
+            }));
         }
     }
     findings
@@ -182,6 +187,30 @@ fn irreversible(migration: &Migration, replication: &Replication) -> Vec<Finding
         .collect()
 }
 
+/// Reports the rows that a reverse map sends to the same field. That loses nothing until one of them changes after the
+/// switch, so a forward migration only warns.
+fn overlap(table: &str, is_reverse: bool, source: &SourceState) -> Option<Finding> {
+    let (name, count) = (format!("{table}:overlapping"), source.overwritten);
+    let key = String::from_utf8_lossy(&source.overlap_key);
+    if count > 0 {
+        let message = format!(
+            "rows of table {table} whose values the destination lacks, because the map sends another row to the same \
+             field: {count} (last found: {key:?}). To resolve an overlap, delete all but one of its rows, and then \
+             change that row"
+        );
+        return Some(Finding::new("overlapping_rows", FindingStatus::Loss, name, message).with_count(count));
+    }
+    if is_reverse || key.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "the reverse map sends several outputs of row {key:?} of table {table} to the same field. If one of them \
+         changes after the switch, a revert loses the others. To prevent that, start the migration again with a \
+         reverse map that gives each output its own `fields`"
+    );
+    Some(Finding::new("overlapping_map", FindingStatus::Warning, name, message))
+}
+
 /// Reports the rows that the source lacks. If this cluster has handed over to the source, the source had its rows too,
 /// and has probably deleted them while no migration was running.
 fn target_only(assessment: Assessment<'_>, migration: &Migration, replication: &Replication) -> Vec<Finding> {
@@ -213,6 +242,22 @@ mod tests {
     use machine::migration::model::assessment::refusal;
 
     use super::*;
+
+    #[test]
+    fn only_overwritten_rows_prevent_a_takeover() {
+        let status = |is_reverse, overwritten, key: &'static str| {
+            let source = SourceState {
+                overwritten,
+                overlap_key: key.into(),
+                ..SourceState::default()
+            };
+            overlap("shop.lines", is_reverse, &source).map(|finding| finding.status)
+        };
+        assert_eq!(status(false, 0, ""), None);
+        assert_eq!(status(false, 0, "a"), Some(FindingStatus::Warning));
+        assert_eq!(status(true, 2, "a"), Some(FindingStatus::Loss));
+        assert_eq!(status(true, 0, "a"), None);
+    }
 
     #[test]
     fn different_digests_name_their_tables() {
