@@ -44,7 +44,7 @@ pub(crate) async fn remove(
 /// request until `gone` is true. The application's events and consumers are then deleted as well.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
-    responses((status = 200, description = "Whether the purge is complete.", body = PurgeResponse), Problems),
+    responses((status = 200, description = "Whether the purge is complete. The member `warnings` lists any data that remains.", body = client::wire::ApplicationPurged), Problems),
 )]
 pub(crate) async fn purge(
     api: Api,
@@ -69,7 +69,7 @@ pub(crate) async fn purge(
 #[utoipa::path(
     post, path = "/v1/apps/{app}/tables/{table}/purge", tag = "applications", operation_id = "purge_table",
     params(("table" = String, Path, description = "The table's name.", example = "totals")),
-    responses((status = 200, description = "Whether the purge is complete.", body = PurgeResponse), Problems),
+    responses((status = 200, description = "Whether the purge is complete. The member `warnings` lists any data that remains.", body = client::wire::TablePurged), Problems),
 )]
 pub(crate) async fn purge_table(
     api: Api,

@@ -46,6 +46,9 @@ impl Catalog {
             self.cluster.service.others().contains_key(&source) || takeover.is_some_and(|it| it.1.is_reverse());
         let following = || self.migrations_from(source).filter(|(.., it)| it.plan.follow);
         let mut findings: Vec<_> = following().flat_map(|(id, _, it)| self.gaps_of(id, it)).collect();
+        // An application can have several migrations.
+        let mut messages = std::collections::BTreeSet::new();
+        findings.retain(|finding| messages.insert(finding.message.clone()));
         if !is_reopening && findings.is_empty() {
             return findings;
         }
@@ -130,7 +133,8 @@ impl Catalog {
                 findings.push(loss("stream_gap", stream, message));
             }
         }
-        if !self.has_complete_schedule(name) || position.is_none() {
+        // The host sets the timers of collections again.
+        if !self.is_builtin_documents(name) && (!self.has_complete_schedule(name) || position.is_none()) {
             let is_held = self.has(Feature::JournaledTimers) && (!self.serves() || self.follows_schedule(name));
             let fault = match (
                 is_held,

@@ -78,11 +78,11 @@ impl Codec for StoredRecord {
 }
 
 /// An application, or one of its collections.
-pub(crate) type PurgeScope = (String, Option<String>);
+pub type PurgeScope = (String, Option<String>);
 
 /// The purge of the stored replies of an application or a collection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Purge {
+pub struct Purge {
     pub index: Index,
     /// The number of the first key that was stored after the purge.
     pub keys_before: u64,

@@ -62,6 +62,7 @@ impl Body {
             Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
+            Body::Genesis(_) | Body::Requests(_) | Body::RequestsBy(_) | Body::Tick => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) => Action::to(Right::Operate),
@@ -69,15 +70,11 @@ impl Body {
             Body::SetTopicDefaults(_) => Action::to_set_topic_defaults(),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
-            Body::Genesis(_)
-            | Body::Requests(_)
-            | Body::RequestsBy(_)
-            | Body::NodeReady(_)
+            Body::NodeReady(_)
             | Body::RegisterNode(_)
             | Body::JoinNode(_)
             | Body::ReportCertificate(_)
             | Body::ReportBackupConfiguration(_)
-            | Body::Tick
             | Body::RaiseLevel(_)
             | Body::MarkDigest
             | Body::ReportDigest(_)

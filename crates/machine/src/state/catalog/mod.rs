@@ -107,11 +107,11 @@ pub struct Catalog {
     /// The applications that reject new idempotency keys after a stopped migration.
     pub key_pauses: Section<BTreeMap<String, crate::request_keys::model::Pauses>>,
     /// The purges whose stored replies are still being deleted, or that have left replies without an owner.
-    pub(crate) purges: Section<BTreeMap<crate::request_keys::model::PurgeScope, crate::request_keys::model::Purge>>,
+    pub purges: Section<BTreeMap<crate::request_keys::model::PurgeScope, crate::request_keys::model::Purge>>,
     /// The applications whose timers and calls are copied from another cluster, or are held.
-    pub(crate) schedules: Section<BTreeMap<String, crate::migration::model::schedules::ScheduleCopy>>,
+    pub schedules: Section<BTreeMap<String, crate::migration::model::schedules::ScheduleCopy>>,
     /// The HTTP addresses that each other cluster of a migration last reported for its members.
-    pub(crate) other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
+    pub other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

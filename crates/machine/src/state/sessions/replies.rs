@@ -160,7 +160,7 @@ mod tests {
             for (at, step) in (0..).zip(steps) {
                 match step {
                     Some(sequence) => {
-                        replies.insert(Sequence(sequence), reply(at), None);
+                        replies.insert(Sequence(sequence), reply(at), None, None);
                         naive.insert(Sequence(sequence), reply(at));
                         prop_assert_eq!(&replies.get(Sequence(sequence)).unwrap().reply, &reply(at));
                     }
@@ -184,7 +184,7 @@ mod tests {
         fn optional_hashes_round_trip(hashes in proptest::collection::vec(any::<Option<u64>>(), 0..40)) {
             let mut replies = Replies::default();
             for (at, hash) in (1..).zip(hashes) {
-                replies.insert(Sequence(at), reply(at), hash.map(RequestHash));
+                replies.insert(Sequence(at), reply(at), hash.map(RequestHash), None);
             }
             prop_assert_eq!(Replies::from_bytes(&replies.to_bytes()), Ok(replies));
         }
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn excess_capacity_is_released() {
         let mut replies = Replies::default();
-        (0..4096).for_each(|at| replies.insert(Sequence(at), reply(at), None));
+        (0..4096).for_each(|at| replies.insert(Sequence(at), reply(at), None, None));
         let max = replies.0.capacity();
         (0..4090).for_each(|_| replies.forget_first());
         assert!(replies.0.capacity() <= SPARE, "{} of {max}", replies.0.capacity());

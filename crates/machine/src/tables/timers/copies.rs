@@ -47,7 +47,7 @@ pub(crate) fn scan_timers(
 impl Catalog {
     /// Returns the refusal of an operator's request if it would change the copies of timers or calls.
     pub(crate) fn refuse_precopied(&self, application: &str) -> Option<Decision> {
-        let reason = "nothing was changed, because a migration is copying the application. Send the request to the source cluster";
+        let reason = "nothing was changed, because a migration or a takeover is copying the application. Send the request to the source cluster";
         self.is_precopied(application).then(|| refused("step_refused", reason))
     }
 

@@ -126,7 +126,7 @@ impl Selection {
             return output::json(&result);
         }
         let done = match action {
-            TimerAction::Retry => "scheduled for an immediate retry",
+            TimerAction::Retry | TimerAction::ResumeHeld => "scheduled for an immediate retry",
             TimerAction::Cancel | TimerAction::CancelHeld => "cancelled",
         };
         output::line(format!("failed timers of {} {done}: {count}", self.app))
@@ -175,8 +175,8 @@ impl Selection {
 
     async fn send(&self, admin: &Admin, action: TimerAction, keys: &TimerKeys) -> Result<(), client::Error> {
         match action {
-            TimerAction::Retry => admin.retry_timers(&self.app, keys).await.map(drop),
-            TimerAction::Cancel => admin.cancel_timers(&self.app, keys).await.map(drop),
+            TimerAction::Retry | TimerAction::ResumeHeld => admin.retry_timers(&self.app, keys).await.map(drop),
+            TimerAction::Cancel | TimerAction::CancelHeld => admin.cancel_timers(&self.app, keys).await.map(drop),
         }
     }
 }

@@ -98,7 +98,10 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     if details.stage != Stage::Aborted {
         // A migration that does not follow a whole application leaves this cluster's own data in service.
         if details.follow && !details.streams.is_empty() && !details.stage.is_final() {
-            super::gaps::report(&admin, &details.cluster).await?;
+            super::gaps::fetch(&admin, &details.cluster)
+                .await?
+                .iter()
+                .for_each(super::gaps::print);
         }
         admin.abort(id, None).await?;
         super::gaps::report_held(&admin).await;

@@ -9,14 +9,12 @@ use crate::cli::output;
 /// The number of timers that are listed for each application.
 const TIMERS_LISTED: usize = 20;
 
-/// Prints the cluster's findings for serving without `lost`. A released node has none.
-pub(super) async fn report(admin: &Admin, lost: &str) -> anyhow::Result<()> {
-    let findings = match admin.gaps(lost).await {
-        Err(error) if error.code() == Code::NotFound => return Ok(()),
-        listed => listed?.findings,
-    };
-    findings.iter().for_each(print);
-    Ok(())
+/// Returns the cluster's findings for serving without `lost`. A released node has none.
+pub(super) async fn fetch(admin: &Admin, lost: &str) -> anyhow::Result<Vec<TakeoverFinding>> {
+    match admin.gaps(lost).await {
+        Err(error) if error.code() == Code::NotFound => Ok(Vec::new()),
+        listed => Ok(listed?.findings),
+    }
 }
 
 pub(super) fn print(finding: &TakeoverFinding) {

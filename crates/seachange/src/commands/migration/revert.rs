@@ -358,10 +358,11 @@ impl ReopenArguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let awaited = lineage(&admin).await?.map(|it| it.awaited).unwrap_or_default();
+        let mut gaps = Vec::new();
         for cluster in &awaited {
-            super::gaps::report(&admin, cluster).await?;
+            gaps.extend(super::gaps::fetch(&admin, cluster).await?);
         }
-        if !awaited.is_empty() {
+        if !awaited.is_empty() && (self.force || awaited.iter().all(|it| self.destroyed.contains(it))) {
             super::gaps::report_outdated_timers(&admin).await?;
         }
         let decided = if self.force {
@@ -379,6 +380,7 @@ impl ReopenArguments {
             }
             admin.reopen(&ReopenRequest::default()).await?
         };
+        gaps.iter().for_each(super::gaps::print);
         super::gaps::report_held(&admin).await;
         let pause = machine::Setting::IdempotencyKeysPaused.name();
         if admin

@@ -50,7 +50,7 @@ async fn json_routes_reject_other_media_types() {
             continue;
         }
         // Release 0.2.0 accepted any media type on these routes.
-        if template.contains("/consumers/") || template.ends_with("/trim") || template.ends_with("/reopen") {
+        if template.contains("/consumers/") || ["/trim", "/reopen", "/force"].iter().any(|it| template.ends_with(it)) {
             continue;
         }
         let fill = |part| match part {

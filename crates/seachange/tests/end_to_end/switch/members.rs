@@ -33,7 +33,7 @@ async fn replace_member(
     environment: &Environment,
 ) -> (NodeProcess, TempDir) {
     let (line, data) = (CommandLine::of(cluster), tempfile::tempdir().unwrap());
-    let mut add = line.follow(&["members", "add", "b", "--allow-degraded"]);
+    let mut add = line.follow(&["members", "add", "b", "--allow-degraded", "--json"]);
     add.until_error("--join");
     let node = NodeProcess::start(data.path(), "b", Some(cluster.nodes()[0].peer()));
     assert_eq!(add.ended().code, 0);

@@ -3,8 +3,8 @@
 mod collections;
 mod conclusion;
 mod contracts;
-mod open_upgrades;
 mod members;
+mod open_upgrades;
 mod peers;
 mod revocation;
 pub mod verification;

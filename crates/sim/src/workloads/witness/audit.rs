@@ -153,7 +153,9 @@ impl Witness<'_> {
         }
         for id in acknowledged.into_iter().filter(|id| !model.excuses(Loss::Replies, *id)) {
             let effects = &before.effects[id as usize];
-            ensure(effects.order.is_some(), APPLIED, || format!("{effects:?}"))?;
+            ensure(effects.order.is_some(), APPLIED, || {
+                format!("{effects:?}, sent as {:?}", model.sent.iter().find(|it| it.0 == id))
+            })?;
         }
         ensure(trimmed.0 != era || start >= trimmed.1, DELETED, || {
             format!("the stream was trimmed to {}, but starts at {start}", trimmed.1)

@@ -74,14 +74,19 @@ impl<'c> Clusters<'c> {
         }
     }
 
-    /// Returns whether a cluster serves, and the other one is not about to take over.
-    pub async fn is_settled(&self) -> bool {
-        let Some(side) = self.serving().await else {
-            return false;
-        };
-        let is_pending = |stage| matches!(stage, Stage::Preparing | Stage::Ready);
-        self.context.destroyed().is_some()
-            || (self.sides[1 - side].takeovers().await)
-                .is_ok_and(|all| !all.takeovers.iter().any(|it| is_pending(it.stage)))
+    /// Succeeds if a cluster serves, and the other one is not about to take over.
+    pub async fn require_settled(&self) -> anyhow::Result<()> {
+        let side = self
+            .serving()
+            .await
+            .ok_or_else(|| anyhow::anyhow!("no cluster serves"))?;
+        if self.context.destroyed().is_none() {
+            let takeovers = self.sides[1 - side].takeovers().await?.takeovers;
+            let pending = takeovers
+                .iter()
+                .find(|it| matches!(it.stage, Stage::Preparing | Stage::Ready));
+            anyhow::ensure!(pending.is_none(), "a takeover is in progress: {pending:?}");
+        }
+        Ok(())
     }
 }

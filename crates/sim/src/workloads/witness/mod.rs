@@ -91,7 +91,11 @@ impl Witness<'_> {
             if let Some(operation) = operation {
                 self.perform(operation, true).await?;
             }
-            while !self.clusters.is_settled().await || !self.audit().await? {
+            loop {
+                self.context.retry(|| self.clusters.require_settled()).await;
+                if self.audit().await? {
+                    break;
+                }
                 self.context.pause().await;
                 self.repair_installation().await;
             }

@@ -102,7 +102,11 @@ impl Witness<'_> {
                 None => Err(anyhow::anyhow!("no cluster serves")),
             },
         };
-        tracing::info!("operation {}: {result:?}", operation.name());
+        tracing::info!(
+            "operation {}: {:?}",
+            operation.name(),
+            result.map_err(|error| error.to_string())
+        );
         Ok(())
     }
 
@@ -218,6 +222,7 @@ impl Witness<'_> {
                     Err(error) => self.context.record_error(error),
                 }
             }
+            self.context.record_error("no cluster serves");
             // A restored cluster is paused.
             if self.context.disruptions() > 0 {
                 self.clusters

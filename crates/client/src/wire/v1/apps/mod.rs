@@ -11,8 +11,8 @@ mod step_preview;
 
 pub use application::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, CodeSource, CommandUsage, ConsumerUsage,
-    IndexRecord, ModuleStored, MoveRecord, RemovalRequest, RemovedAt, TablePurged, UsageList, VersionInfo,
-    VersionSwitch,
+    IndexRecord, ModuleStored, MoveRecord, PurgeResponse, RemovalRequest, RemovedAt, TablePurged, UsageList,
+    VersionInfo, VersionSwitch,
 };
 pub use change::{
     Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, ChangeSummary, ChangeSummaryList, NodeReadiness,

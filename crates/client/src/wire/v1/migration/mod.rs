@@ -23,8 +23,8 @@ pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportRow};
 pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, RetainedTable};
 pub use kafka::{KafkaMigrationReport, KafkaMigrationRequest, KafkaMigrationState, KafkaSwitchRequest};
 pub use lineage::{
-    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
-    RelatedCluster, ReportedPosition, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
+    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, ForceRequest, LineageRecord, OtherCluster,
+    RESTORED_FROM_HEADER, RelatedCluster, ReportedPosition, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
 };
 pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
 pub use peer::{

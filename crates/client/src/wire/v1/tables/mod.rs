@@ -16,4 +16,4 @@ pub use row::{
     RowAnswer, Rows, RowsParameters, TimersParameters,
 };
 pub use row_change::{ChangedBy, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
-pub use timer::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
+pub use timer::{ApplicationUsage, HoldResolved, TimerKeys, TimerUsage, TimersResolved};

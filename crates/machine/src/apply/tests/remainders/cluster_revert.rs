@@ -423,9 +423,15 @@ fn revert_is_independent_of_batching() {
         ];
         let rows = json!({"a": old("open", 1, 7), "b": old("held", 2, 7), "c": old("open", 1, 0)});
         let expected = (rows, vec![r#"a/status="held""#.to_owned()]);
-        for size in 1..=commands.len() {
-            let clusters = with_held_orders([LEVEL_MAX; 2], &layout);
-            assert_eq!(after_commands(clusters, "orders", &commands, size), expected, "{size}");
+        let result = |size| after_commands(with_held_orders([LEVEL_MAX; 2], &layout), "orders", &commands, size);
+        let unbatched = result(1);
+        // With a new shape, the serving cluster displaces the values itself, at each write.
+        assert!(
+            layout.contract.moves.is_empty() || unbatched == expected,
+            "{unbatched:?}"
+        );
+        for size in 2..=commands.len() {
+            assert_eq!(result(size), unbatched, "{size}");
         }
     }
 }

@@ -549,7 +549,6 @@ fn copied_replies_keep_their_owners() {
     requests.push(in_session(&mut it.source.run, "[]"));
     it.source.apply(Body::Requests(requests[2..].to_vec()));
     it.open();
-    it.target.step(crate::Step::Finalize);
     assert_eq!(purge(&mut it.target.run), 0);
     assert!(requests.iter().all(|request| is_rejected(&mut it.target.run, request)));
 }

@@ -1,5 +1,6 @@
 //! Lists the state that the source has, and that a takeover leaves behind because it belongs to one cluster.
 
+use machine::Catalog;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::migration::registry::{StateKind, Treatment};
 
@@ -20,26 +21,7 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> impl I
 fn left_behind(assessment: Assessment<'_>, source: &Inventory, kind: StateKind) -> Vec<String> {
     let (catalog, applications) = (assessment.catalog, source.applications.iter());
     match kind {
-        StateKind::Indexes => {
-            let declared = source.active().flat_map(|(application, version)| {
-                let tables = version.indexes.iter();
-                tables.flat_map(move |(table, indexes)| {
-                    indexes.iter().map(move |it| (&application.name, table, &it.name))
-                })
-            });
-            let is_missing = |(name, table, index): &(&String, &String, &String)| {
-                let contract = catalog
-                    .active_version(name)
-                    .and_then(|it| catalog.contract(name, it.manifest.version));
-                let mut own = contract.into_iter().flat_map(|contract| &contract.indexes);
-                // The takeover copies the indexes of collections.
-                !catalog.is_builtin_documents(name) && !own.any(|it| (&it.table, &it.name) == (table, index))
-            };
-            let missing = declared.filter(is_missing);
-            missing
-                .map(|(name, table, index)| format!("{name}.{table}/{index}"))
-                .collect()
-        }
+        StateKind::Indexes => missing_indexes(catalog, source),
         StateKind::Feeds => {
             let feeds = source.streams.iter().filter(|it| it.name.ends_with(".changes"));
             let of_tables =
@@ -82,25 +64,26 @@ fn left_behind(assessment: Assessment<'_>, source: &Inventory, kind: StateKind) 
         StateKind::Settings | StateKind::Applications | StateKind::Members => Vec::new(),
         // This cluster has its own, and clients do not see them.
         StateKind::Tls | StateKind::Statistics | StateKind::OffloadRecords => Vec::new(),
-        // A takeover copies these.
-        StateKind::Rows
-        | StateKind::ExpiryTimes
-        | StateKind::Blobs
-        | StateKind::Shapes
-        | StateKind::Collections
-        | StateKind::Streams
-        | StateKind::Topics
-        | StateKind::Producers
-        | StateKind::Groups
-        | StateKind::Consumers
-        | StateKind::PendingTimers
-        | StateKind::FailedTimers
-        | StateKind::Calls
-        | StateKind::Remainders
-        | StateKind::Sessions
-        | StateKind::RequestKeys
-        | StateKind::Roles
-        | StateKind::Tokens
-        | StateKind::Revocations => Vec::new(),
+        // A takeover copies the others.
+        _ => Vec::new(),
     }
+}
+
+fn missing_indexes(catalog: &Catalog, source: &Inventory) -> Vec<String> {
+    let declared = source.active().flat_map(|(application, version)| {
+        let tables = version.indexes.iter();
+        tables.flat_map(move |(table, indexes)| indexes.iter().map(move |it| (&application.name, table, &it.name)))
+    });
+    let is_missing = |(name, table, index): &(&String, &String, &String)| {
+        let contract = catalog
+            .active_version(name)
+            .and_then(|it| catalog.contract(name, it.manifest.version));
+        let mut own = contract.into_iter().flat_map(|contract| &contract.indexes);
+        // The takeover copies the indexes of collections.
+        !catalog.is_builtin_documents(name) && !own.any(|it| (&it.table, &it.name) == (table, index))
+    };
+    let missing = declared.filter(is_missing);
+    missing
+        .map(|(name, table, index)| format!("{name}.{table}/{index}"))
+        .collect()
 }
