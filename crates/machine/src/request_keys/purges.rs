@@ -142,12 +142,16 @@ impl Machine {
     pub(crate) fn adopt_purges(&mut self, purges: impl IntoIterator<Item = (PurgeScope, Purge)>) {
         let (keys_before, is_complete) = (self.request_keys.next_number, true);
         for (scope, purge) in purges {
+            // The source's index could be mistaken for that of a later purge in this cluster.
             let adopted = Purge {
+                index: self.applied().next(),
                 keys_before,
                 is_complete,
                 ..purge
             };
-            self.catalog_mut().purges.entry(scope).or_insert(adopted);
+            if self.catalog.purges.get(&scope).is_none_or(|own| own.is_complete) {
+                self.catalog_mut().purges.insert(scope, adopted);
+            }
         }
     }
 

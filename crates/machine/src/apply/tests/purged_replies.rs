@@ -94,3 +94,19 @@ fn write_belongs_to_each_of_its_collections() {
     assert_eq!(scopes.map(|it| owner.is_within(&it)), [true, true, true, false]);
     assert!(!owner.is_within(&Owner::named("other", None)));
 }
+
+#[test]
+fn adopted_purge_does_not_hide_a_later_one() {
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
+    let earlier = crate::request_keys::model::Purge {
+        index: Index(1_000_000),
+        keys_before: 0,
+        is_complete: true,
+        unowned: 0,
+    };
+    run.machine.adopt_purges([(("notes".to_owned(), None), earlier)]);
+    let request = in_session(&mut run, "a one");
+    send(&mut run, request.clone());
+    purge(&mut run);
+    assert!(is_rejected(&mut run, &request));
+}

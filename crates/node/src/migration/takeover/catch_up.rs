@@ -8,7 +8,7 @@ use machine::migration::model::assessment::refusal;
 use machine::{Catalog, ChangeId, Index, Takeover, TakeoverStep};
 
 use super::assessment::Assessment;
-use super::fenced::{expired_hold, has_resumed};
+use super::fenced::{blocked_migration, expired_hold, has_resumed};
 use super::precopy::Progress;
 use super::{StepError, StepOutcome, TakeoverDriver};
 use crate::limits::TAKEOVER_PAUSE;
@@ -57,11 +57,8 @@ impl TakeoverDriver {
             }
             is_precopied = precopied?;
             // The caller aborts the takeover if the source stays unreachable.
-            if catalog
-                .migrations_from(takeover.plan.cluster)
-                .any(|it| !it.2.source_error.is_empty())
-            {
-                return Err(StepError::Stalled(expired_hold(catalog, takeover)));
+            if let Some(reason) = blocked_migration(catalog, takeover) {
+                return Err(StepError::Stalled(reason));
             }
         }
     }

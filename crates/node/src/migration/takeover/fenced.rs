@@ -227,16 +227,20 @@ pub(super) async fn has_resumed(source: &Admin) -> bool {
     record.is_ok_and(|record| record.served_by == ServedBy::Itself)
 }
 
+/// Describes the first of the takeover's migrations that cannot read from the source.
+pub(super) fn blocked_migration(catalog: &Catalog, takeover: &Takeover) -> Option<String> {
+    let mut migrations = catalog.migrations_from(takeover.plan.cluster);
+    let (id, _, migration) = migrations.find(|(.., migration)| !migration.source_error.is_empty())?;
+    Some(format!("migration {id} is blocked: {}", migration.source_error))
+}
+
 /// Explains why the takeover was not complete when the source lifted its fence.
 pub(super) fn expired_hold(catalog: &Catalog, takeover: &Takeover) -> String {
-    let mut migrations = catalog.migrations_from(takeover.plan.cluster);
-    match migrations.find(|(.., migration)| !migration.source_error.is_empty()) {
-        Some((id, _, migration)) => format!("migration {id} is blocked: {}", migration.source_error),
-        None => "the remaining data was not copied and verified before the hold time expired: see `seachange migrate show`, \
-                 and increase --hold; if the source is recomputing expiry times after a rule change, wait until it has \
-                 finished"
-            .to_owned(),
-    }
+    blocked_migration(catalog, takeover).unwrap_or_else(|| {
+        "the remaining data was not copied and verified before the hold time expired: see `seachange migrate show`, \
+         and increase --hold; if the source is recomputing expiry times after a rule change, wait until it has finished"
+            .to_owned()
+    })
 }
 
 /// Returns whether every migration has copied everything up to the fence, and has compared the digests if it has any.

@@ -231,6 +231,10 @@ impl TakeoverDriver {
                  switch when the load is lower";
                 return Err(StepError::Refused(reason.to_owned()));
             }
+            if let Some(reason) = fenced::blocked_migration(catalog, takeover).filter(|_| waited > TAKEOVER_SILENCE_MAX)
+            {
+                return Err(StepError::Refused(reason));
+            }
             debug!(target: CHANGE, change = %id, ?allowed, ?waited, "waiting for the replication lag to fall");
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
             return Ok(());
