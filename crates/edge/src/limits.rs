@@ -125,8 +125,6 @@ pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(1);
 pub const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum number of concurrent blob uploads. Each blob is held in memory.
 pub const BLOB_UPLOADS_MAX: usize = 8;
-/// The time for which a source scans for the values of one open upgrade, before it reports an incomplete count.
-pub const PREVIOUS_VALUES_TIME_MAX: Duration = Duration::from_secs(2);
 /// The timeout for the dry run of a revert, during which the other cluster sends several requests to this one.
 pub const REVERT_DRY_RUN_TIME_MAX: Duration = Duration::from_secs(20);
 /// The timeout for querying another cluster.

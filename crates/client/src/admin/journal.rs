@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, RetryPolicy, escape};
-use crate::wire::{DroppedValues, JournalChanged, JournalList};
+use crate::wire::{FinalizePreview, JournalChanged, JournalList};
 
 impl Admin {
     /// Lists the journals. A cluster of release 0.2.0 or earlier does not have this route.
@@ -16,13 +16,17 @@ impl Admin {
         self.http.get_json("/v1/journals").await
     }
 
-    /// Counts, by table, the values that only a revert of an application's open upgrade would restore. A count can be
-    /// incomplete. Returns `None` if the node runs release 0.4.0 or earlier.
+    /// Counts one page of the values that only a revert of an application's open upgrade or conversions would restore.
+    /// `cursor` is empty for the first page. Returns `None` if the node runs release 0.4.0 or earlier.
     ///
     /// # Errors
     /// See [`Admin::journals`].
-    pub async fn previous_values(&self, application: &str) -> Result<Option<Vec<DroppedValues>>, Error> {
-        let path = format!("/v1/journals?previous={}", escape(application));
+    pub async fn previous_values(&self, application: &str, cursor: &str) -> Result<Option<FinalizePreview>, Error> {
+        let path = format!(
+            "/v1/journals?previous={}&cursor={}",
+            escape(application),
+            escape(cursor)
+        );
         let list: JournalList = self.http.get_json(&path).await?;
         Ok(list.previous_values)
     }

@@ -15,6 +15,7 @@ use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};
 use crate::principal::principal_of;
 use crate::service::{Api, Written};
+use crate::tables::remainders::Position;
 
 problems!(ListProblems: READ, CALL);
 problems!(ReaderProblems: WRITE, &[Code::ChangeRefused]);
@@ -28,7 +29,7 @@ problems!(PageProblems: READ);
     params((
         "previous" = Option<String>, Query, example = "ledger",
         description = "An application whose open upgrade's retained values are counted. The caller must be its reader."
-    )),
+    ), ("cursor" = Option<String>, Query, description = "The position at which that count continues.", example = "0-")),
     responses((status = 200, description = "The journals, ordered by application.", body = JournalList), ListProblems),
 )]
 pub(crate) async fn list(api: Api, uri: Uri, headers: HeaderMap) -> Result<Json<JournalList>, ApiError> {
@@ -46,10 +47,13 @@ pub(crate) async fn list(api: Api, uri: Uri, headers: HeaderMap) -> Result<Json<
     }
     list.remainders = remainders::counts(&api, &catalog).await?;
     list.retained_tables = remainders::retained_tables(&api, &catalog).await?;
+    list.held_applications = catalog.held_schedules().map(str::to_owned).collect();
     if let Some(name) = parameter_bytes(&uri, "previous") {
         let name = String::from_utf8_lossy(&name).into_owned();
         api.require(&catalog, &principal_of(&headers), &Action::with(Right::Read, &name))?;
-        list.previous_values = Some(remainders::previous_values(&api, &catalog, &name).await?);
+        let cursor = parameter_bytes(&uri, "cursor").unwrap_or_default();
+        let position = Position::parse(Some(&String::from_utf8_lossy(&cursor)))?;
+        list.previous_values = Some(remainders::previous_values(&api, &catalog, &name, &position).await?);
     }
     Ok(Json(list))
 }

@@ -1,20 +1,16 @@
 //! Counts the remainders that are not part of the rows that a migration copies.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use client::wire::{DroppedValues, RemainderCounts, RetainedTable};
+use client::wire::{DroppedValues, FinalizePreview, RemainderCounts, RetainedTable};
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::remainders::{Page, Purpose, Request, Summary};
 use machine::{Catalog, ClusterId, Consistency, Feature, Read, ReadValue, Shape};
 
 use crate::apps::step_preview;
 use crate::codes::{self, ApiError};
-use crate::limits::PREVIOUS_VALUES_TIME_MAX;
 use crate::service::Api;
-
-/// The number of rows after which a count of previous values checks whether to continue.
-const PAGE_ROWS: u64 = 1000;
+use crate::tables::remainders::Position;
 
 /// Returns the tables that may have values of reverted versions or displaced values in this node's state.
 pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<RemainderCounts>, ApiError> {
@@ -59,29 +55,31 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
     Ok(tables)
 }
 
-/// Counts the values that only a revert of an application's open upgrade would restore. The scan of a table ends at the
-/// first page that has any. Once the time is used up, it reads one page of each remaining table.
-pub(super) async fn previous_values(api: &Api, catalog: &Catalog, name: &str) -> Result<Vec<DroppedValues>, ApiError> {
-    let reversible = catalog.applications.get(name).and_then(|it| it.reversible);
-    let Some(upgrade) = reversible.and_then(|id| catalog.upgrade(id)) else {
-        return Ok(Vec::new());
+/// Counts one page of the values that only a revert of an application's open upgrade or conversions would restore.
+pub(super) async fn previous_values(
+    api: &Api,
+    catalog: &Catalog,
+    name: &str,
+    position: &Position,
+) -> Result<FinalizePreview, ApiError> {
+    let application = catalog.applications.get(name);
+    let upgrade = application.and_then(|it| catalog.upgrade(it.reversible?));
+    let mut tables = upgrade.map_or_else(BTreeMap::new, |it| step_preview::converted_tables(catalog, it));
+    let own = application.into_iter().flat_map(|it| &it.tables);
+    let converted = own.filter(|(table, _)| catalog.detached_step(name, table).is_some_and(|it| it.switched));
+    tables.extend(converted.map(|(table, id)| (*id, table.as_str())));
+
+    let (mut tables, mut page) = (tables.split_off(&position.table), FinalizePreview::default());
+    let Some((id, table)) = tables.pop_first() else {
+        return Ok(page);
     };
-    let deadline = api.environment.clock.now() + PREVIOUS_VALUES_TIME_MAX;
-    let mut counts = Vec::new();
-    for table in step_preview::converted_tables(catalog, upgrade).into_values() {
-        let (mut count, mut after) = (DroppedValues::default(), Bytes::new());
-        (count.table, count.is_redacted) = (table.to_owned(), true);
-        count.is_complete = loop {
-            let rows_max = count.examined + PAGE_ROWS;
-            let last = step_preview::scan(api, name, after, rows_max, &mut count).await?;
-            match last {
-                Some(key) if count.dropped == 0 && api.environment.clock.now() < deadline => after = key,
-                last => break last.is_none(),
-            }
-        };
-        counts.push(count);
-    }
-    Ok(counts)
+    let count = page.findings.insert(DroppedValues::default());
+    (count.table, count.is_redacted) = (table.to_owned(), true);
+    let last = step_preview::scan(api, name, position.key_in(id), step_preview::PAGE_ROWS_MAX, count).await?;
+    count.is_complete = last.is_none();
+    page.next_table = tables.keys().next().map(|next| Position::cursor(*next, &[]));
+    page.next = last.map(|key| Position::cursor(id, &key)).or(page.next_table.clone());
+    Ok(page)
 }
 
 async fn read(api: &Api, application: &str, request: Request) -> Result<Box<Page>, ApiError> {

@@ -148,7 +148,10 @@ async fn resolve_hold(
     });
     api.commit(request, body, false, |index| {
         let mut resolved = HoldResolved::default();
-        (resolved.index, resolved.done) = (index.0, !api.cluster.catalog().holds_schedule(&application));
+        (resolved.index, resolved.done) = (
+            index.0,
+            api.cluster.catalog().held_schedules().all(|it| it != application),
+        );
         resolved
     })
     .await

@@ -83,7 +83,9 @@ impl Machine {
             return Ok(refused("change_running", reason));
         }
         self.drop_indexes_and_feeds(name);
-        self.end_hold_of(name, world)?;
+        if self.end_hold_in_batches(name, limits::PURGE_ROWS_MAX, world)? == limits::PURGE_ROWS_MAX {
+            return Ok(Decision::Done { index });
+        }
         let removal = self.catalog.removed.get(name).map(|removed| removed.index);
         if self.catalog.purges.get(&(name.clone(), None)).map(|it| it.index) < removal {
             self.purge_replies(index, name, None);

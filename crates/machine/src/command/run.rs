@@ -120,11 +120,14 @@ impl Machine {
         let caller = request.caller.as_ref().map(|caller| caller.name.as_str());
         let outcome = match self.sessions.look_up(idempotency_key, caller, hash, self.position.time) {
             SessionLookup::New => run(self)?.into_stored(&self.catalog),
-            SessionLookup::Repeat(reply) if self.sessions.is_unowned(idempotency_key) => {
-                let outcome = self.catalog.purged_outcome(request, None).unwrap_or(reply.outcome);
+            SessionLookup::Repeat(reply) => {
+                let owner = self.sessions.owner_of(idempotency_key);
+                let purged = self
+                    .catalog
+                    .purged_outcome(request, &|scope, _| owner.is_some_and(|it| it.predates_purge_of(scope)));
+                let outcome = purged.unwrap_or(reply.outcome);
                 return Ok(Reply { outcome, ..reply });
             }
-            SessionLookup::Repeat(reply) => return Ok(reply),
             SessionLookup::SequenceReused => {
                 let outcome = Outcome::Failed(Cause::sequence_reused(idempotency_key));
                 return Ok(Reply { index, outcome });

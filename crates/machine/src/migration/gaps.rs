@@ -4,7 +4,7 @@
 
 use super::model::assessment::{Finding, FindingStatus};
 use super::registry::{Effect, Operation, StateKind};
-use crate::{Catalog, ChangeId, ClusterId, Feature, Index, Migration, Takeover};
+use crate::{Catalog, ChangeId, ClusterId, Feature, Index, Migration, PlanMigration, Takeover};
 
 /// The name under which a forced takeover accepts an incomplete transfer of the state that is copied after the fence.
 const CLIENT_STATE: &str = "client-state";
@@ -66,14 +66,33 @@ impl Catalog {
         } else {
             Operation::Stop
         };
-        findings.extend(StateKind::ALL.iter().filter_map(|kind| match kind.effect(operation) {
-            Effect::Lost(detail) => {
-                let message = format!("{}: {detail}", kind.name());
-                Some(Finding::new("lost_state", FindingStatus::Note, "", message))
-            }
-            Effect::Unchanged | Effect::Copied | Effect::Rewound | Effect::Deleted | Effect::Changed(_) => None,
-        }));
+        findings.extend(self.lost_kinds(source, operation));
         findings
+    }
+
+    /// Returns one note for each way in which an operation loses state.
+    fn lost_kinds(&self, source: ClusterId, operation: Operation) -> Vec<Finding> {
+        let plans = || self.migrations_from(source).map(|(.., it)| &it.plan);
+        let mut by_detail = std::collections::BTreeMap::<&str, Vec<&str>>::new();
+        for kind in StateKind::ALL {
+            let is_used = match kind {
+                StateKind::Producers | StateKind::Groups => plans().any(PlanMigration::is_for_topics),
+                StateKind::Collections => plans().any(|it| self.is_builtin_documents(&it.application)),
+                // Only the lost cluster knows whether it had any of the others.
+                _ => true,
+            };
+            if let Effect::Lost(detail) = kind.effect(operation)
+                && is_used
+            {
+                by_detail.entry(detail).or_default().push(kind.name());
+            }
+        }
+        let messages = by_detail
+            .iter()
+            .map(|(detail, kinds)| format!("{}: {detail}", kinds.join(", ")));
+        messages
+            .map(|message| Finding::new("lost_state", FindingStatus::Note, "", message))
+            .collect()
     }
 
     fn gaps_at_fence(&self, id: ChangeId, takeover: &Takeover) -> Vec<Finding> {

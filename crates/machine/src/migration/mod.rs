@@ -99,6 +99,7 @@ pub(super) fn perform_step(
             }
             if let Some(plan) = catalog.running_migration(id).map(|it| it.plan.clone()) {
                 catalog.pause_keys_after_stop(&plan, time);
+                catalog.watch_stopped_source(id, &plan);
             }
             kafka_import::release_copies(catalog, id);
             lifecycle::end(catalog, id, Stage::Aborted);

@@ -23,6 +23,34 @@ impl Owner {
         collections: Vec::new(),
     };
 
+    /// The `application` of a session's reply whose owner is unknown. Its `collections` identify the purges since then.
+    const UNKNOWN: u64 = 1;
+
+    /// Returns whether a reply was stored without an owner.
+    pub(crate) fn is_unknown(owner: Option<&Owner>) -> bool {
+        owner.is_none_or(|it| it.application == Owner::UNKNOWN)
+    }
+
+    /// Records that `scope` was purged while a reply without an owner was stored.
+    pub(crate) fn record_purge(unknown: &mut Option<Owner>, scope: &Owner) {
+        let owner = unknown.get_or_insert_default();
+        owner.application = Owner::UNKNOWN;
+        if !owner.predates_purge_of(scope) {
+            owner.collections.push(scope.scope_hash());
+        }
+    }
+
+    /// Returns whether [`Owner::record_purge`] has recorded `scope`.
+    pub(crate) fn predates_purge_of(&self, scope: &Owner) -> bool {
+        self.application == Owner::UNKNOWN && self.collections.contains(&scope.scope_hash())
+    }
+
+    fn scope_hash(&self) -> u64 {
+        self.collections
+            .iter()
+            .fold(self.application, |hash, it| hash ^ it.rotate_left(1))
+    }
+
     /// Returns the owner of an application's replies, or of those of one collection.
     pub(crate) fn named(application: &str, collection: Option<&str>) -> Owner {
         Owner {

@@ -69,7 +69,9 @@ impl Machine {
                 return Ok(Some(failed(Cause::KeyReused)));
             }
             if record.owner.is_none()
-                && let Some(outcome) = self.catalog.purged_outcome(request, Some(number))
+                && let Some(outcome) = self
+                    .catalog
+                    .purged_outcome(request, &|_, purge| number < purge.keys_before)
             {
                 record.reply.outcome = outcome;
             }

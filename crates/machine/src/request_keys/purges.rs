@@ -22,8 +22,8 @@ fn purged((application, collection): &PurgeScope, purge: &Purge) -> Outcome {
         None => format!("application {application}"),
     };
     let text = format!(
-        "this idempotency key or sequence number was used before {subject} was purged by entry {}, so the request \
-         was not run: send it with a new one",
+        "this idempotency key or sequence number was used before {subject} was purged by entry {}, which deleted its \
+         reply. The request was not run again: send a new request with a new one",
         purge.index
     );
     Outcome::Failed(Failure::new(FailureCode::SequenceReused, text))
@@ -42,13 +42,17 @@ impl Catalog {
     }
 
     /// Returns the error for a repeated request whose reply has no owner, if a purge may have deleted its effects.
-    /// `number` is that of its key, if it has one.
-    pub(crate) fn purged_outcome(&self, request: &RequestView<'_>, number: Option<u64>) -> Option<Outcome> {
-        let mut later = self
+    /// `is_later` selects the purges that have followed the reply.
+    pub(crate) fn purged_outcome(
+        &self,
+        request: &RequestView<'_>,
+        is_later: &dyn Fn(&Owner, &Purge) -> bool,
+    ) -> Option<Outcome> {
+        let later = self
             .purges
             .iter()
-            .filter(|(_, purge)| number < Some(purge.keys_before))
-            .peekable();
+            .filter(|(scope, purge)| is_later(&owner_of(scope), purge));
+        let mut later = later.peekable();
         let owner = later.peek().and_then(|_| self.reply_owner(request))?;
         let (scope, purge) = later.find(|(scope, _)| owner.is_within(&owner_of(scope)))?;
         Some(purged(scope, purge))

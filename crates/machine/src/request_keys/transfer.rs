@@ -1,6 +1,7 @@
 //! Copies the keys in a takeover. Records are numbered and never change, so a number is a sufficient cursor.
 
 use super::model::{Cursor, RECORD, Record, StoredRecord, TABLE, load_record, number_in, numbers_of, record_key};
+use crate::outcome::owner::Owner;
 use crate::state::system::decode;
 use crate::{ChangeId, ClusterId, Machine, StateError, StateRead, StateTxn};
 
@@ -61,8 +62,17 @@ impl Machine {
             record.expires.0 = record.expires.0.saturating_add(lead);
             let mut is_present = false;
             for number in numbers_of(txn, record.id)? {
-                let own = load_record(txn, number)?;
+                let mut own = load_record(txn, number)?;
                 if self.request_keys.is_active(&own, self.time()) {
+                    // The source has purged a reply that it received from this cluster.
+                    if record.owner == Some(Owner::PURGED)
+                        && own.fingerprint == record.fingerprint
+                        && own.reply != record.reply
+                    {
+                        (own.reply, own.owner) = (record.reply.clone(), Some(Owner::PURGED));
+                        self.delete_key(number, txn)?;
+                        self.add_key(&own, txn)?;
+                    }
                     is_present |= (own.fingerprint, &own.reply) == (record.fingerprint, &record.reply);
                 } else {
                     self.delete_key(number, txn)?;

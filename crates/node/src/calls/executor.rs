@@ -102,6 +102,7 @@ impl Executor {
         if self.calls.is_draining.load(Ordering::SeqCst)
             || catalog.cluster.calls.pauses(endpoint)
             || !catalog.serves_application(application)
+            || catalog.withholds_calls(application)
         {
             return Access::Held;
         }

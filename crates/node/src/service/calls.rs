@@ -51,6 +51,8 @@ impl Handle {
             let oldest = oldest.filter(|oldest| Duration::from_millis(oldest.age_ms) > DELAYED_AFTER);
             let reason = if counts.pending == 0 || catalog.is_precopied(application) {
                 continue;
+            } else if catalog.withholds_calls(application) {
+                format!("they are held until `seachange app timers resume-held {application}` or `cancel-held`")
             } else if catalog.cluster.calls.pauses(endpoint) {
                 "they are paused until `seachange call resume`".to_owned()
             } else if !catalog.serves_application(application) {

@@ -2,10 +2,9 @@
 
 use client::wire::{Code, ForceRequest, StepTaken, TakeoverDryRun};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::migration::model::lineage::LineageStep;
 use machine::{
-    Body, Catalog, ChangeId, ChangeStep, ClusterId, Feature, HandOver, HandoverStep, Index, Step, StepTakeover,
-    Takeover, TakeoverStep,
+    Body, Catalog, ChangeId, ChangeStep, ClusterId, HandOver, HandoverStep, Index, Step, StepTakeover, Takeover,
+    TakeoverStep,
 };
 
 use super::takeover::record;
@@ -70,7 +69,7 @@ fn step(change: ChangeId, step: TakeoverStep) -> Body {
 
 /// Returns the entries that end a takeover, and make this cluster serve without it.
 fn abandonment(catalog: &Catalog, change: ChangeId, takeover: &Takeover) -> Vec<Body> {
-    let (cluster, addresses) = (takeover.plan.cluster, takeover.plan.from.clone());
+    let cluster = takeover.plan.cluster;
     let reason = "an operator declared the source lost before the copies had reached its fence".to_owned();
     let mut bodies = vec![step(change, TakeoverStep::Fail { reason, lifted: true })];
     if takeover.is_reverse() {
@@ -88,9 +87,6 @@ fn abandonment(catalog: &Catalog, change: ChangeId, takeover: &Takeover) -> Vec<
             reason: String::new(),
         })
     }));
-    if catalog.has(Feature::JournaledTimers) {
-        bodies.push(Body::StepLineage(LineageStep::Watch { cluster, addresses }));
-    }
     bodies
 }
 

@@ -110,3 +110,16 @@ fn adopted_purge_does_not_hide_a_later_one() {
     purge(&mut run);
     assert!(is_rejected(&mut run, &request));
 }
+
+#[test]
+fn purge_spares_later_replies_without_owner() {
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
+    purge(&mut run);
+    reinstall(&mut run);
+    // A takeover from a released cluster brings such replies.
+    run.machine.catalog_mut().cluster.level = Level(4);
+    let request = in_session(&mut run, "a one");
+    let reply = send(&mut run, request.clone());
+    run.machine.catalog_mut().cluster.level = LEVEL_MAX;
+    assert_eq!(send(&mut run, request), reply);
+}

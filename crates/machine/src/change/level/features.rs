@@ -210,6 +210,8 @@ features! {
     JournaledCommands 5 "a cluster revert misses a value that is changed and changed back within one log entry";
     /// Migrations detect rows that a reverse map sends to the same field of one row.
     MapOverlaps 5 "a cluster revert retains only one of the rows that a reverse map sends to the same field";
+    /// The reverted values of a row are displaced if it has no capacity to record a field that is changed back.
+    DisplacedDetours 5 "an upgrade can restore a value from another cluster whose field was changed and changed back";
 }
 
 #[cfg(test)]

@@ -6,10 +6,10 @@ use super::MoveGroups;
 use super::directed::DirectedMove;
 use super::storage::{any_exists, group_of, group_store, orphan};
 use crate::command::buffer::{RowBuffer, RowId, attempt};
-use crate::tables::model::remainders::anchors::{DETOURS_BYTES_MAX, is_detour};
+use crate::tables::model::remainders::anchors::{DETOURS_BYTES_MAX, has_capacity, is_detour};
 use crate::tables::model::remainders::rows::{Expiry, Group, Source, SourceRow};
 use crate::tables::model::remainders::{Store, patch};
-use crate::{Misuse, MoveProgram, TableId, TimeMs};
+use crate::{Feature, Misuse, MoveProgram, TableId, TimeMs};
 
 /// A group whose values may have been overwritten.
 pub(crate) struct PendingGroup<'a> {
@@ -143,7 +143,11 @@ impl<'a> MoveGroups<'_, 'a> {
         } = pending;
         let mut after = self.source_rows(directed, &group.sources)?;
         self.remove_group(store, &group)?;
-        add_detour(&mut group, stored, &after);
+        let is_complete = add_detour(&mut group, stored, &after);
+        if let Some(row) = after.first().filter(|_| !is_complete && self.buffer.tables.catalog.has(Feature::DisplacedDetours)) {
+            let at = RowId::new(&store.table, row.table, &row.key);
+            return (self.remainders).displace(self.buffer, at, &store.table, store.version, &group.items);
+        }
         if after == before && group.detours.is_empty() {
             group.anchor = None;
             return self.insert_group(store, &group);
@@ -331,27 +335,19 @@ fn can_anchor(before: &[SourceRow], after: &[SourceRow]) -> bool {
 }
 
 /// Adds the source rows `stored` to an anchored group's detours, if replacing them with `after` would hide a change.
-fn add_detour(group: &mut Group, stored: Vec<SourceRow>, after: &[SourceRow]) {
-    let is_needed = group.anchor.iter().flatten().any(|anchor| {
+/// Returns false if the group has no capacity for them.
+fn add_detour(group: &mut Group, stored: Vec<SourceRow>, after: &[SourceRow]) -> bool {
+    // For each source row that needs a detour, whether it has the capacity.
+    let needs = Vec::from_iter(group.anchor.iter().flatten().filter_map(|anchor| {
         let detours = group.detours.iter().filter_map(|rows| row_of(rows, anchor.table));
         let detours: Vec<&[u8]> = detours.map(|row| &row.document[..]).collect();
-        let rows = row_of(&stored, anchor.table).zip(row_of(after, anchor.table));
-        rows.is_some_and(|(stored, after)| is_detour(&anchor.document, &detours, &stored.document, &after.document))
-    });
-    let bytes: usize = group
-        .detours
-        .iter()
-        .flatten()
-        .chain(&stored)
-        .map(|row| row.document.len())
-        .sum();
-    group
-        .detours
-        .extend((is_needed && bytes <= DETOURS_BYTES_MAX).then_some(stored));
-    // A detour must not outlive a row that it copies.
-    group
-        .detours
-        .retain(|rows| rows.iter().all(|row| row_of(after, row.table).is_some()));
+        let (stored, after) = row_of(&stored, anchor.table).zip(row_of(after, anchor.table))?;
+        is_detour(&anchor.document, &detours, &stored.document, &after.document).then(|| has_capacity(&detours, &stored.document))
+    }));
+    let rows = group.detours.iter().flatten().chain(&stored);
+    let is_added = needs.contains(&true) && rows.map(|row| row.document.len()).sum::<usize>() <= DETOURS_BYTES_MAX;
+    group.detours.extend(is_added.then_some(stored));
+    is_added || needs.is_empty()
 }
 
 /// Updates a group whose derived document changes from `before` to `after`. Returns the displaced values.

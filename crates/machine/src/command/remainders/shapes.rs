@@ -10,10 +10,10 @@ use super::schemas::{schema_of, without_violations};
 use super::{Remainders, has_records, read_record};
 use crate::command::buffer::{RowBuffer, RowId, attempt};
 use crate::tables::model::remainders::Store;
-use crate::tables::model::remainders::anchors::is_detour;
+use crate::tables::model::remainders::anchors::{has_capacity, is_detour};
 use crate::tables::model::remainders::patch::{self, Item};
 use crate::tables::model::remainders::rows::Remainder;
-use crate::{ApplicationVersion, Misuse, Row, Shape};
+use crate::{ApplicationVersion, Feature, Misuse, Row, Shape};
 
 /// A row's remainder in one store.
 struct Slot<'a> {
@@ -253,7 +253,18 @@ impl Remainders {
         else {
             let (shape, anchor) = remainder.anchor.get_or_insert((stored.shape, stored.document.clone()));
             let detours: Vec<&[u8]> = remainder.detours.iter().map(|it| &it[..]).collect();
-            if *shape == stored.shape && is_detour(anchor, &detours, &stored.document, &write.after.document) {
+            let (has_capacity, may_displace) = (
+                has_capacity(&detours, &stored.document),
+                buffer.tables.catalog.has(Feature::DisplacedDetours),
+            );
+            if *shape == stored.shape
+                && (has_capacity || may_displace)
+                && is_detour(anchor, &detours, &stored.document, &write.after.document)
+            {
+                if !has_capacity {
+                    self.displace(buffer, at, at.table, slot.store.version, &remainder.items)?;
+                    return Ok(Remainder::default());
+                }
                 remainder.detours.push(stored.document.clone());
             }
             return Ok(remainder);

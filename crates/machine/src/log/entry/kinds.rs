@@ -318,7 +318,7 @@ impl Body {
                 action: crate::TimerAction::ResumeHeld | crate::TimerAction::CancelHeld,
                 ..
             })
-            | Body::StepLineage(LineageStep::Watch { .. }) => Some(Feature::JournaledTimers),
+            | Body::StepLineage(LineageStep::ConfirmStop { .. }) => Some(Feature::JournaledTimers),
             Body::StepLineage(LineageStep::RecordMembers { .. } | LineageStep::SetSource { .. }) => {
                 Some(Feature::MemberAddresses)
             }

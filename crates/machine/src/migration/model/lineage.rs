@@ -131,8 +131,8 @@ pub enum LineageStep {
     RecordCleanup { cluster: ClusterId, error: Option<String> },
     /// Stops monitoring a cluster, and stops expecting a takeover by it.
     Forget { cluster: ClusterId },
-    /// Starts to check whether the source of a stopped migration accepts writes, because it did not confirm the stop.
-    Watch { cluster: ClusterId, addresses: Vec<String> },
+    /// Records that the source of a stopped migration has confirmed the stop, and is therefore not lost.
+    ConfirmStop { cluster: ClusterId },
     /// Records the HTTP addresses of another cluster's members. They replace those of its previous members.
     RecordMembers { cluster: ClusterId, addresses: Vec<String> },
     /// Replaces the addresses at which the running migrations from a cluster read.
@@ -144,7 +144,7 @@ variants!(LineageStep {
     3 Finalize { change, force },
     4 RecordCleanup { cluster, error },
     5 Forget { cluster },
-    6 Watch { cluster, addresses },
+    6 ConfirmStop { cluster },
     7 RecordMembers { cluster, addresses },
     8 SetSource { cluster, addresses },
 });
@@ -153,7 +153,7 @@ impl LineageStep {
     /// Describes the request for the audit stream. Nodes compare this string, so it must never change.
     pub(crate) fn detail(&self) -> String {
         match self {
-            LineageStep::Watch { cluster, .. } => format!("watch {}", cluster.name()),
+            LineageStep::ConfirmStop { cluster } => format!("confirm stop {}", cluster.name()),
             LineageStep::RecordMembers { cluster, .. } => format!("members {}", cluster.name()),
             LineageStep::SetSource { cluster, .. } => format!("source {}", cluster.name()),
             LineageStep::RequestRevert { change, .. } => format!("revert {change}"),

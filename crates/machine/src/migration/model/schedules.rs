@@ -17,14 +17,22 @@ pub enum ScheduleCopy {
     Declined { change: ChangeId },
     /// They were copied, or may not belong to the rows, and wait for an operator. Later timers run as usual.
     Held {
-        /// The sequence number of the first call that is not held.
+        /// The sequence number of the first call that was requested during the hold.
         calls_before: u64,
-        /// Whether the calls were paused because of this hold.
-        has_paused_calls: bool,
+        /// Whether the hold began with calls. The application's later calls then wait for its end too.
+        has_calls: bool,
+        /// The key of the last timer that a cancellation has examined.
+        cancelled_up_to: Option<Bytes>,
     },
+    /// The hold has ended, and the markers of the timers that were set during it are being deleted.
+    Releasing { is_resumed: bool },
+    /// An operator has resumed them, so they can no longer be told from the application's own.
+    Resumed,
 }
 variants!(ScheduleCopy {
     1 Following { change, scan },
     2 Declined { change },
-    3 Held { calls_before, has_paused_calls },
+    3 Held { calls_before, has_calls, cancelled_up_to },
+    4 Releasing { is_resumed },
+    5 Resumed {},
 });

@@ -72,7 +72,15 @@ impl Machine {
         let at = (index, self.position.time);
         match request {
             Replicate::Plan { plan, options, mapping } => {
-                Ok(plan::plan(self.catalog_mut(), at, plan, options, mapping))
+                if let Some(refusal) = self.refuse_mixed_schedule(&plan, &*world.txn)? {
+                    return Ok(refusal);
+                }
+                let source = plan.cluster;
+                let decision = plan::plan(self.catalog_mut(), at, plan, options, mapping);
+                if !matches!(decision, Decision::Refused { .. }) {
+                    self.catalog_mut().confirm_stop(source);
+                }
+                Ok(decision)
             }
             Replicate::Page { change, request, page } => self.apply_page((index, change), &request, &page, world),
             Replicate::Resynchronize {

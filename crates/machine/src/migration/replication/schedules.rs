@@ -20,7 +20,9 @@ impl Running<'_> {
         let scan_after = match catalog.schedules.get(&plan.application) {
             Some(ScheduleCopy::Following { change, scan }) if *change == id => scan.clone(),
             Some(ScheduleCopy::Following { .. } | ScheduleCopy::Declined { .. }) => return None,
-            Some(ScheduleCopy::Held { .. }) | None => catalog.may_copy_schedule(plan).then(Bytes::new).map(Some)?,
+            Some(ScheduleCopy::Held { .. } | ScheduleCopy::Releasing { .. } | ScheduleCopy::Resumed) | None => {
+                catalog.may_copy_schedule(plan).then(Bytes::new).map(Some)?
+            }
         };
         Some(RequestedTable {
             name: TIMERS.to_owned(),
@@ -68,7 +70,7 @@ impl Machine {
         if request.tables.len() == plan.tables.len() || if is_following { !is_interrupted } else { !is_sent } {
             return Ok(());
         }
-        let has_own = self.catalog.serves() && !self.catalog.schedules.contains_key(name);
+        let has_own = self.catalog.serves() && !is_following && !self.catalog.holds_schedule(name);
         let is_declined = has_own
             && !(self.calls.of(name) == Counts::default() && self.set_timers_aside(name, OWN_TIMERS_MAX, world)?);
         self.end_hold_of(name, world)?;

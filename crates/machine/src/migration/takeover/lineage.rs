@@ -3,11 +3,41 @@
 
 use crate::migration::model::lineage::{LineageStep, Relative, Revert, RevertProgress, RevertStage};
 use crate::{
-    Catalog, ChangeId, ClusterId, Decision, Feature, Index, Serving, Stage, Step, Subject, Successors, Takeover,
-    TimeMs, limits, refused,
+    Catalog, ChangeId, ClusterId, Decision, Feature, Index, PlanMigration, Serving, Stage, Step, Subject, Successors,
+    Takeover, TimeMs, limits, refused,
 };
 
 impl Catalog {
+    /// Relates the source of a migration that is being stopped, until it confirms the stop. If it is lost instead, this
+    /// cluster serves its clients, and it must not return.
+    pub(in crate::migration) fn watch_stopped_source(&mut self, id: ChangeId, plan: &PlanMigration) {
+        let is_replicated = |id: &ChangeId| self.replications.contains_key(id);
+        let is_last = (self.migrations_from(plan.cluster)).all(|(other, ..)| other == id || !is_replicated(&other));
+        let is_copy = plan.whole && plan.follow && is_replicated(&id) && !self.needs_reader_after_stop(plan);
+        let is_new = !self.related_clusters().contains_key(&plan.cluster);
+        if self.has(Feature::JournaledTimers) && self.serves() && is_copy && is_last && is_new {
+            self.update_relative(plan.cluster, Index(id.0), |it| it.addresses.clone_from(&plan.from));
+        }
+    }
+
+    /// Returns whether a cluster is related only because it has not confirmed the stop of a migration.
+    #[must_use]
+    pub fn awaits_stop_confirmation(&self, cluster: ClusterId) -> bool {
+        let cause = (self.lineage.relatives.get(&cluster)).and_then(|it| self.changes.get(&ChangeId(it.since.0)));
+        cause.is_some_and(|change| matches!(change.subject, Subject::Migration(_)))
+    }
+
+    /// Ends the relation that [`Self::watch_stopped_source`] has recorded, if there is one.
+    pub(in crate::migration) fn confirm_stop(&mut self, cluster: ClusterId) {
+        if self.awaits_stop_confirmation(cluster)
+            && let Some(mut relative) = self.lineage.relatives.remove(&cluster)
+            && relative.index_offset > 0
+        {
+            relative.addresses.clear();
+            self.lineage.relatives.insert(cluster, relative);
+        }
+    }
+
     /// Returns the takeover with this id, and its stage.
     #[must_use]
     pub fn takeover_by_id(&self, id: ChangeId) -> Option<(Stage, &Takeover)> {
@@ -93,11 +123,8 @@ pub(crate) fn apply(catalog: &mut Catalog, at: (Index, TimeMs), step: LineageSte
             Ok(())
         }
         LineageStep::SetSource { cluster, addresses } => catalog.set_source(cluster, &addresses),
-        LineageStep::Watch { cluster, mut addresses } => {
-            addresses.truncate(limits::MIGRATION_ADDRESSES_MAX);
-            if catalog.serves() && catalog.migrations_from(cluster).all(|(.., it)| !it.plan.whole) {
-                catalog.update_relative(cluster, index, |relative| relative.addresses = addresses);
-            }
+        LineageStep::ConfirmStop { cluster } => {
+            catalog.confirm_stop(cluster);
             Ok(())
         }
     };

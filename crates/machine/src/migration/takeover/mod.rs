@@ -138,6 +138,17 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
             return Err("another cluster is currently taking over from this cluster".to_owned());
         }
     }
+    let is_migrated = |name: &&str| {
+        catalog
+            .migrations_from(cluster)
+            .any(|(.., it)| it.plan.application == *name)
+    };
+    if let Some(name) = catalog.held_schedules().find(is_migrated) {
+        return Err(format!(
+            "the cluster that takes over holds timers or calls of {name} from an earlier migration, which the source \
+             may have run or cancelled since: run `seachange app timers cancel-held {name} --here` on that cluster"
+        ));
+    }
     let behind = catalog.migrations_from(cluster).find(|(_, change, migration)| {
         change.stage != Stage::Ready || migration.needs_operator() || !migration.source_error.is_empty()
     });

@@ -36,18 +36,20 @@ impl Sessions {
         }
     }
 
-    /// Returns whether a request has a reply whose owner is unknown.
-    pub(crate) fn is_unowned(&self, key: &IdempotencyKey) -> bool {
-        let cached = self.open.get(&key.session).and_then(|it| it.replies.get(key.sequence));
-        cached.is_some_and(|it| it.owner.is_none())
+    /// Returns the owner of the reply to a request.
+    pub(crate) fn owner_of(&self, key: &IdempotencyKey) -> Option<&Owner> {
+        self.open.get(&key.session)?.replies.get(key.sequence)?.owner.as_ref()
     }
 
     pub(crate) fn unowned_replies(&self) -> u64 {
         let replies = self.open.values().flat_map(|session| session.replies.iter());
-        replies.filter(|cached| cached.owner.is_none()).count() as u64
+        replies
+            .filter(|cached| Owner::is_unknown(cached.owner.as_ref()))
+            .count() as u64
     }
 
-    /// Replaces the replies within `scope`. Their sessions count as used, so that a takeover copies them again.
+    /// Replaces the replies within `scope`, and marks those without an owner. Their sessions count as used, so that a
+    /// takeover copies them again.
     pub(crate) fn replace_replies(&mut self, scope: &Owner, now: TimeMs, replace: &dyn Fn(&mut Reply)) {
         for (id, session) in &mut self.open {
             let (before, is_idle) = (session.bytes, super::is_idle(session, now));
@@ -59,9 +61,13 @@ impl Sessions {
                     replace(&mut cached.reply);
                     cached.owner = Some(Owner::PURGED);
                     session.bytes += reply_bytes(&cached.reply, cached.has_request());
-                    session.used = if is_idle { session.used } else { now };
-                    self.dirty.insert(*id);
+                } else if Owner::is_unknown(cached.owner.as_ref()) {
+                    Owner::record_purge(&mut cached.owner, scope);
+                } else {
+                    continue;
                 }
+                session.used = if is_idle { session.used } else { now };
+                self.dirty.insert(*id);
             }
             self.bytes = self.bytes - before + session.bytes;
         }

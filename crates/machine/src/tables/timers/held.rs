@@ -13,7 +13,7 @@ use crate::migration::model::schedules::ScheduleCopy;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::indexes::bounds::prefix_range;
 use crate::tables::model::timers::{TIMER_TABLE, exemption_key, key_of, next_due, parts};
-use crate::{Catalog, Decision, Index, StateError, StateRead, Stop, limits, refused};
+use crate::{Catalog, Decision, Index, PlanMigration, StateError, StateRead, Stop, limits, refused};
 
 impl Catalog {
     /// Returns whether a migration maintains the application's timers and calls.
@@ -31,10 +31,9 @@ impl Catalog {
 
     /// Returns the applications whose timers and calls wait for an operator.
     pub fn held_schedules(&self) -> impl Iterator<Item = &str> {
-        self.schedules
-            .keys()
-            .map(String::as_str)
-            .filter(|it| self.holds_schedule(it))
+        let is_open = |copy: &ScheduleCopy| matches!(copy, ScheduleCopy::Held { .. } | ScheduleCopy::Releasing { .. });
+        let held = self.schedules.iter().filter(move |(_, copy)| is_open(copy));
+        held.map(|(name, _)| name.as_str())
     }
 
     /// Returns whether an application has timers that must not run.
@@ -42,9 +41,13 @@ impl Catalog {
         self.follows_schedule(application) || self.holds_schedule(application)
     }
 
-    fn has_paused_calls_for_hold(&self) -> bool {
-        let mut copies = self.schedules.values();
-        copies.any(|it| matches!(it, ScheduleCopy::Held { has_paused_calls, .. } if *has_paused_calls))
+    /// Returns whether an application's calls wait for the end of a hold.
+    #[must_use]
+    pub fn withholds_calls(&self, application: &str) -> bool {
+        matches!(
+            self.schedules.get(application),
+            Some(ScheduleCopy::Held { has_calls: true, .. })
+        )
     }
 }
 
@@ -73,7 +76,11 @@ impl Machine {
                 ScheduleCopy::Declined { change } if has_ended(*change) => {
                     self.catalog_mut().schedules.remove(name);
                 }
-                ScheduleCopy::Following { .. } | ScheduleCopy::Declined { .. } | ScheduleCopy::Held { .. } => {}
+                ScheduleCopy::Following { .. }
+                | ScheduleCopy::Declined { .. }
+                | ScheduleCopy::Held { .. }
+                | ScheduleCopy::Releasing { .. }
+                | ScheduleCopy::Resumed => {}
             }
         }
         Ok(())
@@ -81,23 +88,17 @@ impl Machine {
 
     /// Holds an application's current timers and calls, if it has any.
     pub(crate) fn hold_schedule(&mut self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
-        let mut has_timers = false;
-        scan_timers(&*world.txn, &[name.to_owned()].into(), &[], &mut |_, _| {
-            has_timers = true;
-            false
-        })?;
+        let has_timers = has_timers(&*world.txn, name)?;
         self.release_schedule(name, world)?;
         let (has_calls, calls_before) = (self.calls.of(name) != Counts::default(), self.calls.next_sequence);
         if has_timers || has_calls {
             let catalog = self.catalog_mut();
-            let may_resume = !catalog.cluster.calls.is_paused || catalog.has_paused_calls_for_hold();
-            let pauses = has_calls && catalog.serves();
-            if pauses {
-                catalog.cluster.calls.continue_from_outdated_state();
-            }
+            // The source may have sent an at-most-once call since it was copied.
+            catalog.cluster.calls.epoch += u64::from(has_calls);
             let held = ScheduleCopy::Held {
                 calls_before,
-                has_paused_calls: pauses && may_resume,
+                has_calls,
+                cancelled_up_to: None,
             };
             catalog.schedules.insert(name.to_owned(), held);
         }
@@ -114,24 +115,63 @@ impl Machine {
         Ok(())
     }
 
+    /// Ends a hold in one entry.
     pub(crate) fn end_hold_of(&mut self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
-        let Some(&ScheduleCopy::Held { has_paused_calls, .. }) = self.catalog.schedules.get(name) else {
-            return Ok(());
-        };
-        let catalog = self.catalog_mut();
-        catalog.schedules.remove(name);
-        if has_paused_calls && !catalog.has_paused_calls_for_hold() {
-            catalog.cluster.calls.is_paused = false;
-        }
-        let (range, mut markers) = (prefix_range(exemption_key(name, b"")), Vec::new());
-        (world.txn).scan(TIMER_TABLE, &range.start, Some(&range.end), false, &mut |key, _| {
-            markers.push(key.to_vec());
-            true
-        })?;
-        markers.iter().try_for_each(|key| self.replace(key, None, world))
+        self.end_hold_in_batches(name, usize::MAX, world).map(drop)
     }
 
-    /// Resumes an application's held timers and calls, or deletes a batch of them. The last batch ends the hold.
+    /// Deletes up to `count` markers of a hold, and ends it after the last one. Returns their number.
+    pub(crate) fn end_hold_in_batches(
+        &mut self,
+        name: &str,
+        count: usize,
+        world: &mut World<'_>,
+    ) -> Result<usize, Stop> {
+        use ScheduleCopy::{Held, Releasing, Resumed};
+        if !matches!(
+            self.catalog.schedules.get(name),
+            Some(Held { .. } | Releasing { .. } | Resumed)
+        ) {
+            return Ok(0);
+        }
+        let markers = markers_of(&*world.txn, name, count)?;
+        markers.iter().try_for_each(|key| self.replace(key, None, world))?;
+        if markers.len() < count {
+            self.catalog_mut().schedules.remove(name);
+        }
+        Ok(markers.len())
+    }
+
+    /// Refuses a migration that could not tell the copies of an earlier one from the application's own timers and calls.
+    pub(crate) fn refuse_mixed_schedule(
+        &self,
+        plan: &PlanMigration,
+        state: &dyn StateRead,
+    ) -> Result<Option<Decision>, StateError> {
+        let name = &plan.application;
+        let has_calls = self.calls.of(name) != Counts::default();
+        let is_mixed = match self.catalog.schedules.get(name) {
+            _ if !(plan.follow && plan.whole && self.catalog.serves()) => false,
+            Some(ScheduleCopy::Held { calls_before, .. }) => {
+                has_calls && self.calls.next_sequence > *calls_before || !markers_of(state, name, 1)?.is_empty()
+            }
+            Some(ScheduleCopy::Releasing { .. }) => true,
+            Some(ScheduleCopy::Resumed) => has_calls || has_timers(state, name)?,
+            Some(ScheduleCopy::Following { .. } | ScheduleCopy::Declined { .. }) | None => false,
+        };
+        let remedy = if self.catalog.held_schedules().any(|it| it == name) {
+            format!("Run `seachange app timers cancel-held {name}` first")
+        } else {
+            "Remove and purge the application here, and install it again".to_owned()
+        };
+        let reason = format!(
+            "the timers and calls of {name} include those of an earlier copy, which the source may have run or cancelled \
+             since, and which cannot be replaced without this cluster's own. {remedy}"
+        );
+        Ok(is_mixed.then(|| refused("migration_invalid", reason)))
+    }
+
+    /// Performs one batch of resuming or cancelling an application's held timers and calls.
     pub(super) fn resolve_hold(
         &mut self,
         index: Index,
@@ -139,37 +179,78 @@ impl Machine {
         cancels: bool,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let Some(&ScheduleCopy::Held { calls_before, .. }) = self.catalog.schedules.get(name) else {
-            return Ok(refused("not_found", format!("{name} has no held timers or calls")));
-        };
         let max = limits::PURGE_ROWS_MAX;
-        let has_more = cancels
-            && (self.delete_held_timers(name, max, world)? == max
-                || self.delete_calls_before(name, calls_before, max, world)? == max);
-        if !has_more {
-            self.end_hold_of(name, world)?;
+        let is_resumed = match self.catalog.schedules.get(name) {
+            Some(&ScheduleCopy::Held { calls_before, .. }) => {
+                let has_more = cancels
+                    && (self.cancel_held_timers(name, max, world)?
+                        || self.delete_calls_before(name, calls_before, max, world)? == max);
+                if has_more {
+                    return Ok(Decision::Done { index });
+                }
+                !cancels
+            }
+            Some(&ScheduleCopy::Releasing { is_resumed }) => is_resumed,
+            Some(_) | None => return Ok(refused("not_found", format!("{name} has no held timers or calls"))),
+        };
+        let next = if self.end_hold_in_batches(name, max, world)? == max {
+            Some(ScheduleCopy::Releasing { is_resumed })
+        } else {
+            is_resumed.then_some(ScheduleCopy::Resumed)
+        };
+        if let Some(next) = next {
+            self.catalog_mut().schedules.insert(name.to_owned(), next);
         }
         Ok(Decision::Done { index })
     }
 
-    fn delete_held_timers(&mut self, name: &str, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
-        let (state, range, mut held) = (&*world.txn, prefix_range(key_of(name, b"")), Vec::new());
-        let mut exempt = BTreeSet::new();
-        let markers = prefix_range(exemption_key(name, b""));
-        state.scan(TIMER_TABLE, &markers.start, Some(&markers.end), false, &mut |key, _| {
-            exempt.insert(key[markers.start.len()..].to_vec());
-            true
+    /// Deletes the held timers among the next `count` timers. Returns whether more may follow.
+    fn cancel_held_timers(&mut self, name: &str, count: usize, world: &mut World<'_>) -> Result<bool, Stop> {
+        let (range, mut timers) = (prefix_range(key_of(name, b"")), Vec::new());
+        let start = match self.catalog.schedules.get(name) {
+            Some(ScheduleCopy::Held {
+                cancelled_up_to: Some(last),
+                ..
+            }) => [&key_of(name, last)[..], &[0]].concat(),
+            Some(_) | None => range.start.clone(),
+        };
+        (world.txn).scan(TIMER_TABLE, &start, Some(&range.end), false, &mut |key, row| {
+            let due = parts(&row.document).map(|(due, _)| due);
+            timers.push((Bytes::copy_from_slice(&key[range.start.len()..]), due));
+            timers.len() < count
         })?;
-        state.scan(TIMER_TABLE, &range.start, Some(&range.end), false, &mut |key, row| {
-            let key = &key[range.start.len()..];
-            let due = parts(&row.document).filter(|_| !exempt.contains(key));
-            held.extend(due.map(|(due, _)| (Bytes::copy_from_slice(key), due)));
-            held.len() < count
-        })?;
-        for (key, due) in &held {
-            self.cancel_timer(name, key, *due, world)?;
+        for (key, due) in &timers {
+            if let Some(due) = due
+                && self.is_inactive(name, key, &*world.txn)?
+            {
+                self.cancel_timer(name, key, *due, world)?;
+            }
         }
         self.timer_next = next_due(&*world.txn)?;
-        Ok(held.len())
+        if let Some((last, _)) = timers.last()
+            && let Some(ScheduleCopy::Held { cancelled_up_to, .. }) = self.catalog_mut().schedules.get_mut(name)
+        {
+            *cancelled_up_to = Some(last.clone());
+        }
+        Ok(timers.len() == count)
     }
+}
+
+fn has_timers(state: &dyn StateRead, name: &str) -> Result<bool, StateError> {
+    let mut has_any = false;
+    scan_timers(state, &[name.to_owned()].into(), &[], &mut |_, _| {
+        has_any = true;
+        false
+    })?;
+    Ok(has_any)
+}
+
+/// Returns the keys of up to `count` markers of the timers that were set during a hold.
+fn markers_of(state: &dyn StateRead, name: &str, count: usize) -> Result<Vec<Vec<u8>>, StateError> {
+    let (range, mut markers) = (prefix_range(exemption_key(name, b"")), Vec::new());
+    state.scan(TIMER_TABLE, &range.start, Some(&range.end), false, &mut |key, _| {
+        markers.push(key.to_vec());
+        markers.len() < count
+    })?;
+    Ok(markers)
 }

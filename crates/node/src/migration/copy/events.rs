@@ -12,6 +12,14 @@ use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
 use crate::metrics::debug_log::CHANGE;
 use crate::migration::Error;
 
+/// Returns whether the source still runs a migration's application after entry `index`. A purge empties the streams too,
+/// but this cluster keeps its rows, and must keep their events.
+async fn is_in_service(source: &Admin, job: Job<'_>, index: Index) -> Result<bool, Error> {
+    let listed = source.apps().await.map_err(describe_error)?;
+    let mut applications = listed.apps.iter().filter(|it| it.in_force.is_some());
+    Ok(listed.index >= index.0 && applications.any(|it| it.name == job.migration.plan.application))
+}
+
 impl Copier {
     /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
     pub(super) async fn copy_events(&self, job: Job<'_>, reader: &mut Reader) -> Result<usize, Error> {
@@ -29,7 +37,7 @@ impl Copier {
             let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
             // Until its first batch, the local stream may not be a copy.
             let is_copy = progress.reached.is_some() || progress.imported > 0;
-            if is_copy && local.start.0 < start.min(local.end.0) {
+            if is_copy && local.start.0 < start.min(local.end.0) && is_in_service(&source, job, as_of).await? {
                 let starts = [(name.clone(), Offset(start).min(local.end))].into_iter().collect();
                 self.propose_batch(Body::TrimStreams(TrimStreams { starts })).await;
             }

@@ -20,8 +20,8 @@ impl Lags {
         self.requested_at.lock().insert((id, position), requested_at);
     }
 
-    pub(crate) fn announce_fence(&self, takeover: ChangeId, fence: Index) {
-        *self.fence.lock() = Some((takeover, fence));
+    pub(crate) fn announce_fence(&self, fence: Option<(ChangeId, Index)>) {
+        *self.fence.lock() = fence;
     }
 
     /// Returns the fence of a migration's source, if this cluster is taking over from it.

@@ -124,8 +124,8 @@ impl Copier {
         Ok(())
     }
 
-    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. If a source
-    /// does not respond, this cluster starts to check whether it returns and accepts writes.
+    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. A response
+    /// confirms the stop.
     pub(super) async fn remove_readers(&self, catalog: &Catalog, followed: &mut Followed) {
         let running = || {
             catalog
@@ -155,11 +155,10 @@ impl Copier {
             };
             if let Err(error) = removed.await {
                 info!(%change, %error, "cannot tell the source cluster to stop recording changes");
-                if plan.whole && catalog.has(Feature::JournaledTimers) {
-                    let (cluster, addresses) = (plan.cluster, plan.from);
-                    self.propose_batch(Body::StepLineage(LineageStep::Watch { cluster, addresses }))
-                        .await;
-                }
+            } else if catalog.awaits_stop_confirmation(plan.cluster) {
+                let cluster = plan.cluster;
+                self.propose_batch(Body::StepLineage(LineageStep::ConfirmStop { cluster }))
+                    .await;
             }
         }
     }

@@ -4,6 +4,7 @@
 //! has to look for it. A probe is one `GET /v1/handover` to each known address. It carries no token and no data.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::HttpRequest;
 use client::wire::{HandoverRecord, RESTORED_FROM_HEADER, ServedBy};
@@ -12,6 +13,9 @@ use machine::{Catalog, ClusterId, Problem, ProblemKind};
 use super::{Backoff, Monitor};
 use crate::migration::Error;
 use crate::migration::remote::observer;
+
+/// The time that the source of a stopped migration has to confirm the stop, before it is probed.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(5);
 
 /// A cluster that accepts writes although this one does.
 pub(super) struct Rival {
@@ -34,6 +38,12 @@ impl Probes {
         let now = monitor.watch.now();
         let mut probes = Vec::new();
         for (address, known_as) in addresses {
+            if catalog.awaits_stop_confirmation(known_as) {
+                self.0.entry(address.clone()).or_insert_with(|| Backoff {
+                    next: now + CONFIRMATION_TIME,
+                    ..Backoff::default()
+                });
+            }
             if self.0.get(&address).is_none_or(|backoff| backoff.is_due(now)) {
                 probes.push(async move {
                     let response = monitor.within_timeout(probe(monitor, &address)).await;
@@ -86,19 +96,14 @@ struct Response {
 
 impl Response {
     /// Returns whether one of the two clusters has taken over from the other, or from a cluster whose backup the other
-    /// was restored from.
+    /// was restored from. A source that has not confirmed the end of its migration is related too.
     fn is_related_to(&self, catalog: &Catalog) -> bool {
         let (record, own) = (&self.record, catalog.cluster.id);
         let is_other = |name: String| record.cluster == name || self.restored_from.contains(&name);
         let mut own_ids = catalog.lineage.restored_from.iter().chain([&own]);
+        let mut others = (catalog.cluster.service.predecessors.iter()).chain(catalog.lineage.relatives.keys());
         record.cluster != own.name()
-            && (catalog
-                .cluster
-                .service
-                .predecessors
-                .iter()
-                .any(|it| is_other(it.name()))
-                || own_ids.any(|id| record.predecessors.contains(&id.name())))
+            && (others.any(|it| is_other(it.name())) || own_ids.any(|id| record.predecessors.contains(&id.name())))
     }
 }
 
@@ -119,14 +124,16 @@ mod tests {
 
     #[test]
     fn only_takeovers_relate_clusters() {
-        let (own, predecessor, ancestor, other) = (1, 2, 3, 4);
+        let (own, predecessor, ancestor, other, watched) = (1, 2, 3, 4, 5);
         let mut catalog = Catalog::default();
         catalog.cluster.id = ClusterId(own);
         catalog.cluster.service.predecessors.insert(ClusterId(predecessor));
         catalog.lineage.restored_from.push(ClusterId(ancestor));
+        catalog.lineage.relatives.entry(ClusterId(watched)).or_default();
         let names = |id: Option<u64>| Vec::from_iter(id.map(|id| ClusterId(id).name()));
         for (cluster, restored_from, took_over_from, is_related) in [
             (predecessor, None, None, true),
+            (watched, None, None, true),
             (other, Some(predecessor), None, true),
             (other, None, Some(own), true),
             (other, None, Some(ancestor), true),

@@ -17,12 +17,20 @@ impl TakeoverDriver {
     /// Copies the last changes of the fenced source, and records its fence.
     pub(super) async fn record_fence(
         &self,
-        (id, takeover): (ChangeId, &Takeover),
+        takeover: (ChangeId, &Takeover),
         fence: Index,
         source: &Admin,
     ) -> StepOutcome {
-        self.lags.announce_fence(id, fence);
+        self.lags.announce_fence(Some((takeover.0, fence)));
         self.watch.wake_tasks();
+        let outcome = self.catch_up(takeover, fence, source).await;
+        // Unless the log has the fence now, the source may resume, and the copies must not stop at it.
+        self.lags.announce_fence(None);
+        self.watch.wake_tasks();
+        outcome
+    }
+
+    async fn catch_up(&self, (id, takeover): (ChangeId, &Takeover), fence: Index, source: &Admin) -> StepOutcome {
         let has_ended = |catalog: &Catalog| catalog.takeover().is_none_or(|(current, _)| current != id);
         let has_rows = |catalog: &Catalog| catalog.has_copied_up_to(takeover.plan.cluster, fence);
         let mut is_precopied = false;

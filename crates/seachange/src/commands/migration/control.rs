@@ -96,8 +96,7 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     let details = show::fetch(&admin, id).await?;
     // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
     if details.stage != Stage::Aborted {
-        // A migration that does not follow a whole application leaves this cluster's own data in service.
-        if details.follow && !details.streams.is_empty() && !details.stage.is_final() {
+        if details.follow && !details.from.is_empty() && !details.stage.is_final() {
             super::gaps::fetch(&admin, &details.cluster)
                 .await?
                 .iter()

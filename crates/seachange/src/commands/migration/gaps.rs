@@ -1,13 +1,13 @@
 //! Reports what a cluster lacks if it serves without the source of its migrations.
 
 use client::Admin;
-use client::wire::{Code, TakeoverFinding, TakeoverFindingStatus, TimersParameters};
+use client::wire::{CallsParameters, Code, TakeoverFinding, TakeoverFindingStatus, TimersParameters};
 use machine::Feature;
 
 use crate::cli::output;
 
-/// The number of timers that are listed for each application.
-const TIMERS_LISTED: usize = 20;
+/// The number of timers, and of calls, that are listed for each application.
+const ITEMS_LISTED: usize = 20;
 
 /// Returns the cluster's findings for serving without `lost`. A released node has none.
 pub(super) async fn fetch(admin: &Admin, lost: &str) -> anyhow::Result<Vec<TakeoverFinding>> {
@@ -35,29 +35,38 @@ pub(super) async fn report_held(admin: &Admin) {
     }
 }
 
-/// Lists the pending timers before a reopening below level 5, which deletes those that are due and runs the others.
-pub(super) async fn report_outdated_timers(admin: &Admin) -> anyhow::Result<()> {
+/// Lists the pending timers and calls before a reopening below level 5, which does not hold them.
+pub(super) async fn report_outdated_schedules(admin: &Admin) -> anyhow::Result<()> {
     if admin.level().await?.level >= Feature::JournaledTimers.level().0 {
         return Ok(());
     }
     for application in admin.apps().await?.apps {
+        let name = &application.name;
         // The operator may lack the right to read them.
-        let Ok(page) = admin.timers(&application.name, &TimersParameters::default()).await else {
-            continue;
-        };
-        if !page.rows.is_empty() {
-            output::progress(format!(
-                "warning: these timers of {} are from before the cutover, and the lost cluster may have run or \
-                 cancelled them. Those that are due are deleted, and the others will run:",
-                application.name
-            ));
+        if let Ok(page) = admin.timers(name, &TimersParameters::default()).await {
+            let effect = "A reopening deletes those that are due, and the others will run";
+            list(name, "timers", effect, &page.rows)?;
         }
-        for timer in page.rows.iter().take(TIMERS_LISTED) {
-            output::progress(format!("  {}", output::one_line(&serde_json::to_string(timer)?)));
+        if let Ok(page) = admin.calls(name, &CallsParameters::default()).await {
+            let effect = "A reopening pauses them until `seachange call resume`";
+            list(name, "calls", effect, &page.calls)?;
         }
-        if page.rows.len() > TIMERS_LISTED {
-            output::progress(format!("  For all of them, read /v1/apps/{}/timers.", application.name));
-        }
+    }
+    Ok(())
+}
+
+fn list(application: &str, kind: &str, effect: &str, items: &[impl serde::Serialize]) -> anyhow::Result<()> {
+    if !items.is_empty() {
+        output::progress(format!(
+            "warning: these {kind} of {application} are from before the cutover, and the lost cluster may have \
+             completed or cancelled them. {effect}:"
+        ));
+    }
+    for item in items.iter().take(ITEMS_LISTED) {
+        output::progress(format!("  {}", output::one_line(&serde_json::to_string(item)?)));
+    }
+    if items.len() > ITEMS_LISTED {
+        output::progress(format!("  For all of them, read /v1/apps/{application}/{kind}."));
     }
     Ok(())
 }

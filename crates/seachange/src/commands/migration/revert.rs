@@ -358,12 +358,15 @@ impl ReopenArguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let awaited = lineage(&admin).await?.map(|it| it.awaited).unwrap_or_default();
-        let mut gaps = Vec::new();
+        // A request without the confirmation is refused, and so serves as a dry run.
         for cluster in &awaited {
-            gaps.extend(super::gaps::fetch(&admin, cluster).await?);
+            super::gaps::fetch(&admin, cluster)
+                .await?
+                .iter()
+                .for_each(super::gaps::print);
         }
-        if !awaited.is_empty() && (self.force || awaited.iter().all(|it| self.destroyed.contains(it))) {
-            super::gaps::report_outdated_timers(&admin).await?;
+        if !awaited.is_empty() {
+            super::gaps::report_outdated_schedules(&admin).await?;
         }
         let decided = if self.force {
             admin.reopen(&ReopenRequest { force: true }).await?
@@ -380,7 +383,6 @@ impl ReopenArguments {
             }
             admin.reopen(&ReopenRequest::default()).await?
         };
-        gaps.iter().for_each(super::gaps::print);
         super::gaps::report_held(&admin).await;
         let pause = machine::Setting::IdempotencyKeysPaused.name();
         if admin

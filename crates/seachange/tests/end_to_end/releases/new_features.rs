@@ -124,6 +124,7 @@ const STEPS: &[Step] = &[
             Feature::MemberAddresses,
             Feature::JournaledCommands,
             Feature::MapOverlaps,
+            Feature::DisplacedDetours,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::wire::v1::DroppedValues;
+use crate::wire::v1::FinalizePreview;
 
 /// The response to `GET /v1/journals`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -23,10 +23,13 @@ pub struct JournalList {
     /// The retained tables that have rows, for all active applications. The list is empty below level 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained_tables: Vec<RetainedTable>,
-    /// The values that only a revert of an application's open upgrade would restore, for each table that it converts.
+    /// The applications whose timers and calls are held until an operator resumes or cancels them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_applications: Vec<String>,
+    /// One page of the count of values that only a revert of an application's open upgrade or conversions would restore.
     /// Present only if the request has `previous`, which release 0.4.0 and earlier ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous_values: Option<Vec<DroppedValues>>,
+    pub previous_values: Option<FinalizePreview>,
 }
 
 /// A table that no migration copies, because the active version does not declare it.

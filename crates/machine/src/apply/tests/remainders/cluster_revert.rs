@@ -270,8 +270,10 @@ fn late_follower_revives_no_deleted_part() {
 
 #[test]
 fn detours_of_large_rows_are_bounded() {
-    for layout in [reshaped(), renamed()] {
-        let mut clusters = switched(&first(), &layout);
+    let cases = [reshaped(), renamed()].map(|layout| [Level(4), LEVEL_MAX].map(|level| (layout.clone(), level)));
+    for (layout, level) in cases.into_iter().flatten() {
+        let mut clusters = clusters_at([level; 2], [&first(), &layout]);
+        clusters.switch();
         let mut row = json!({"status": "open", "n": "x".repeat(200 << 10), "currency": "JPY"});
         clusters.serving.put(&layout.tables[0].name, "a", row.clone());
         clusters.switch();
@@ -284,7 +286,13 @@ fn detours_of_large_rows_are_bounded() {
                 .write(json!([["orders", "a", changed], ["orders", "a", row]]));
         }
         let stores = clusters.serving.page(crate::remainders::Request::Summary).stores;
-        assert_eq!(stores[0].totals.bytes / (200 << 10), 2);
+        let copies = stores.iter().map(|it| it.totals.bytes).sum::<u64>() / (200 << 10);
+        let displaced = clusters.serving.retained(Purpose::Displaced);
+        if level < LEVEL_MAX {
+            assert_eq!((copies, displaced.len()), (2, 0));
+        } else {
+            assert_eq!((copies, displaced), (0, vec![r#"a/currency="JPY""#.to_owned()]));
+        }
     }
 }
 
@@ -382,7 +390,8 @@ fn joined_row_expires_with_its_last_part() {
     }
 }
 
-/// Sends the commands in entries of `size` after a cutover, and returns the follower's rows and displaced values.
+/// Sends the commands in entries of `size` after a cutover, and returns the follower's rows and the values that
+/// either cluster has displaced.
 fn after_commands(mut clusters: Clusters, table: &str, commands: &[Value], size: usize) -> (Value, Vec<String>) {
     for entry in commands.chunks(size) {
         let outcomes = clusters.serving.send_all(entry);
@@ -395,10 +404,8 @@ fn after_commands(mut clusters: Clusters, table: &str, commands: &[Value], size:
     while clusters.apply_page(3) {}
     clusters.catch_up();
     assert_eq!(clusters.replication().resynchronizations, 0);
-    (
-        clusters.following.rows(table),
-        clusters.following.retained(Purpose::Displaced),
-    )
+    let displaced = [&mut clusters.serving, &mut clusters.following].map(|it| it.retained(Purpose::Displaced));
+    (clusters.following.rows(table), displaced.concat())
 }
 
 fn with_held_orders(levels: [Level; 2], layout: &Layout) -> Clusters {
@@ -416,22 +423,20 @@ fn revert_is_independent_of_batching() {
         let (name, open, sold) = (&layout.tables[0].name, new("open", 1, "USD"), new("sold", 1, "USD"));
         let commands = [
             json!([[name, "a", sold], [name, "c", null]]),
-            // No other command can see a value that its own command overwrites.
             json!([[name, "b", sold], [name, "b", new("open", 2, "USD")]]),
             json!([[name, "a", open], [name, "d", sold]]),
             json!([[name, "c", open], [name, "d", null]]),
         ];
-        let rows = json!({"a": old("open", 1, 7), "b": old("held", 2, 7), "c": old("open", 1, 0)});
-        let expected = (rows, vec![r#"a/status="held""#.to_owned()]);
-        let result = |size| after_commands(with_held_orders([LEVEL_MAX; 2], &layout), "orders", &commands, size);
-        let unbatched = result(1);
-        // With a new shape, the serving cluster displaces the values itself, at each write.
-        assert!(
-            layout.contract.moves.is_empty() || unbatched == expected,
-            "{unbatched:?}"
-        );
-        for size in 2..=commands.len() {
-            assert_eq!(result(size), unbatched, "{size}");
+        // A shape conversion runs at each write, and a move only once per command.
+        let (status, displaced) = match layout.tables[0].shape.0 {
+            1 => ("held", &["a"][..]),
+            _ => ("open", &["a", "b"][..]),
+        };
+        let rows = json!({"a": old("open", 1, 7), "b": old(status, 2, 7), "c": old("open", 1, 0)});
+        let displaced = Vec::from_iter(displaced.iter().map(|key| format!(r#"{key}/status="held""#)));
+        for size in 1..=commands.len() {
+            let result = after_commands(with_held_orders([LEVEL_MAX; 2], &layout), "orders", &commands, size);
+            assert_eq!(result, (rows.clone(), displaced.clone()), "{size}");
         }
     }
 }

@@ -134,3 +134,54 @@ fn fenced_cluster_refuses_trims_from_level_5() {
         assert_eq!(matches!(decision, Decision::Refused { .. }), level == LEVEL_MAX);
     }
 }
+
+#[test]
+fn large_hold_ends_in_batches() {
+    let count = crate::limits::PURGE_ROWS_MAX + 1;
+    for (action, remaining) in [(TimerAction::ResumeHeld, count + 2), (TimerAction::CancelHeld, count)] {
+        let mut clusters = following([LEVEL_MAX; 2]);
+        clusters.stop();
+        let target = &mut clusters.following;
+        for keys in Vec::from_iter(0..count).chunks(500) {
+            target.write(keys.iter().map(|key| timer(key, 900_000)).collect());
+        }
+        let mut entries = 0;
+        while target.catalog().held_schedules().count() > 0 {
+            resolve(target, action);
+            entries += 1;
+        }
+        assert!(entries > 1);
+        assert_eq!(target.rows("/timers").as_object().unwrap().len(), remaining);
+    }
+}
+
+#[test]
+fn mixed_timers_prevent_a_new_copy() {
+    for (has_own, action, is_refused) in [
+        (false, None, false),
+        (true, None, true),
+        (true, Some(TimerAction::CancelHeld), false),
+        (false, Some(TimerAction::ResumeHeld), true),
+    ] {
+        let mut clusters = following([LEVEL_MAX; 2]);
+        let plan = clusters.following.catalog().migrations().next().unwrap().2.plan.clone();
+        clusters.stop();
+        let target = &mut clusters.following;
+        if has_own {
+            target.write(json!([timer("own", 50_000)]));
+        }
+        action.into_iter().for_each(|action| resolve(target, action));
+        let refusal = target.run.machine.refuse_mixed_schedule(&plan, &target.run.rows);
+        assert_eq!(refusal.unwrap().is_some(), is_refused);
+    }
+}
+
+#[test]
+fn stop_holds_timers_and_awaits_confirmation() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    clusters.stop();
+    let catalog = clusters.following.catalog();
+    assert!(catalog.holds_schedule("notes") && !catalog.withholds_calls("notes"));
+    assert!(!catalog.cluster.calls.is_paused);
+    assert!(catalog.awaits_stop_confirmation(clusters.serving.catalog().cluster.id));
+}

@@ -20,11 +20,14 @@ pub(in crate::migration::takeover) struct Inventory {
     pub journals: Vec<JournalRecord>,
     pub remainders: Vec<RemainderCounts>,
     pub retained_tables: Vec<RetainedTable>,
+    pub held_applications: Vec<String>,
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
     pub contracts: super::contracts::Details,
     pub uncopied_keys: u64,
     pub upgrades: Vec<super::OpenUpgrade>,
+    /// Whether the source holds its clients' requests, so that the takeover cannot wait for anything.
+    pub is_fenced: bool,
 }
 
 impl Inventory {
@@ -68,9 +71,11 @@ impl Inventory {
             journals: if with_journals { list.journals } else { Vec::new() },
             remainders: list.remainders,
             retained_tables: list.retained_tables,
+            held_applications: list.held_applications,
             empty_tables: BTreeSet::new(),
             uncopied_keys: 0,
             upgrades: Vec::new(),
+            is_fenced: false,
             contracts: super::contracts::Details::default(),
         })
     }

@@ -64,8 +64,14 @@ fn left_behind(assessment: Assessment<'_>, source: &Inventory, kind: StateKind) 
         StateKind::Settings | StateKind::Applications | StateKind::Members => Vec::new(),
         // This cluster has its own, and clients do not see them.
         StateKind::Tls | StateKind::Statistics | StateKind::OffloadRecords => Vec::new(),
-        // A takeover copies the others.
-        _ => Vec::new(),
+        // A takeover copies these.
+        StateKind::Rows | StateKind::ExpiryTimes | StateKind::Blobs | StateKind::Shapes | StateKind::Streams => {
+            Vec::new()
+        }
+        StateKind::Collections | StateKind::Topics | StateKind::Producers | StateKind::Groups => Vec::new(),
+        StateKind::Roles | StateKind::Revocations | StateKind::Tokens | StateKind::Consumers => Vec::new(),
+        StateKind::Remainders | StateKind::PendingTimers | StateKind::FailedTimers | StateKind::Calls => Vec::new(),
+        StateKind::Sessions | StateKind::RequestKeys => Vec::new(),
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
     let applications = source.applications.iter().filter(|it| it.name != TRANSFORM);
     let mut findings: Vec<_> = applications.filter_map(|it| pending_change(catalog, it)).collect();
     findings.extend(source.active().filter_map(|(it, _)| later_version(assessment, it)));
+    findings.extend(source.held_applications.iter().map(|name| held_schedule(name)));
     for (id, migration) in assessment.following() {
         let name = &migration.plan.application;
         let Some(active) = source.active_version(name) else {
@@ -50,6 +51,15 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         }
     }
     findings
+}
+
+/// Reports timers and calls that the source holds for review. A takeover does not copy the hold.
+fn held_schedule(name: &str) -> Finding {
+    let message = format!(
+        "the source holds timers or calls of {name}, which would run after the switch. Run `seachange app timers \
+         resume-held {name}` or `seachange app timers cancel-held {name}` there first"
+    );
+    Finding::new("held_timers", FindingStatus::Blocked, format!("{name}:held"), message)
 }
 
 /// Reports a change that could activate a version at the source that this cluster lacks.

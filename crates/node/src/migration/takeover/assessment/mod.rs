@@ -10,6 +10,7 @@ mod layouts;
 mod local_state;
 mod manifests;
 mod open_upgrades;
+mod previous_values;
 mod readiness;
 mod request_keys;
 mod rows;
@@ -122,7 +123,8 @@ impl<'a> Assessment<'a> {
         fence: Index,
         known: &[OpenUpgrade],
     ) -> Result<Inventory, Error> {
-        let inventory = Inventory::at_fence(source, fence).await?;
+        let mut inventory = Inventory::at_fence(source, fence).await?;
+        inventory.is_fenced = true;
         self.with_details(inventory, source, known).await
     }
 

@@ -1,24 +1,26 @@
-//! Detects the open upgrades of the source whose values a takeover would lose.
+//! Detects the open upgrades and conversions of the source whose values a takeover would lose.
 //!
-//! A migration delivers each row as the active version reads it, so the values that only a revert of the upgrade would
-//! restore stay behind. Counting them requires a scan at the source. The new version cannot write such values, so one
-//! count remains an upper bound while that version is active, and the later checks reuse it.
+//! A migration delivers each row as the active version reads it, so the values that only a revert would restore stay behind.
 //!
 //! Of the automatic reverts, only the deadline matters. Commands trigger the others, and a fenced cluster runs none.
 
-use client::wire::{ApplicationInfo, ChangeRecord, Code, DroppedValues, RetainedTable, Stage, TableSpec};
+use client::wire::{ApplicationInfo, ChangeRecord, RetainedTable, Stage, TableSpec};
 use client::{Admin, Error};
 use machine::Version;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 
+use super::previous_values::{Count, Progress};
 use super::{Assessment, Inventory};
 
-/// An upgrade of the source that has switched, and can still be reverted.
+/// An upgrade of the source that has switched and can still be reverted, or the conversions of its collections.
 #[derive(Clone)]
 pub(in crate::migration::takeover) struct OpenUpgrade {
-    change: ChangeRecord,
-    /// The counts for the tables that the upgrade converts, or `None` if the source's release does not report them.
-    counts: Option<Vec<DroppedValues>>,
+    application: String,
+    /// The active version. Each event of a conversion changes it.
+    version: Option<u32>,
+    /// The upgrade, or `None` for the collections.
+    change: Option<ChangeRecord>,
+    count: Count,
 }
 
 /// Reads the open upgrades of the migrated applications. `known` is the result of an earlier check.
@@ -32,57 +34,72 @@ pub(super) async fn fetch(
     for application in &inventory.applications {
         let name = &application.name;
         let is_followed = assessment.following().any(|(_, it)| it.plan.application == *name);
-        // Every open change of the collections is a `pending_change`.
-        if let Some(id) = application.reversible
-            && is_followed
-            && !assessment.catalog.is_builtin_documents(name)
-        {
-            reads.push(fetch_one(source, id, known));
+        // An open change of the collections, unlike a conversion, is a `pending_change`.
+        if is_followed && application.reversible.is_some() != assessment.catalog.is_builtin_documents(name) {
+            reads.push(fetch_one(source, application, known));
         }
     }
     let upgrades = futures::future::try_join_all(reads).await?;
     Ok(upgrades.into_iter().flatten().collect())
 }
 
-async fn fetch_one(source: &Admin, id: u64, known: &[OpenUpgrade]) -> Result<Option<OpenUpgrade>, Error> {
-    let change = source.change(id).await?;
-    if change.stage == Stage::Finalized {
-        return Ok(None);
-    }
-    if change.stage != Stage::Switched {
-        // The response is stale, or a revert has outdated the inventory.
-        let reason = format!("the stage of change {id} at the source has changed during the check: try again");
-        return Err(Error::Unavailable(reason));
-    }
-    let counted = known.iter().find(|it| (it.change.id, it.change.to) == (id, change.to));
-    let counts = match counted {
-        Some(counted) => counted.counts.clone(),
-        None => match source.previous_values(&change.application).await {
-            // Release 0.2.0 does not have the route.
-            Err(error) if error.code() == Code::NotFound => None,
-            counts => counts?,
-        },
+async fn fetch_one(
+    source: &Admin,
+    application: &ApplicationInfo,
+    known: &[OpenUpgrade],
+) -> Result<Option<OpenUpgrade>, Error> {
+    let change = match application.reversible {
+        Some(id) => Some(source.change(id).await?),
+        None => None,
     };
-    Ok(Some(OpenUpgrade { change, counts }))
+    match change.as_ref().map(|it| (it.id, it.stage)) {
+        Some((_, Stage::Finalized)) => return Ok(None),
+        Some((_, Stage::Switched)) | None => {}
+        // The response is stale, or a revert has outdated the inventory.
+        Some((id, _)) => {
+            let reason = format!("the stage of change {id} at the source has changed during the check: try again");
+            return Err(Error::Unavailable(reason));
+        }
+    }
+    let mut upgrade = OpenUpgrade {
+        application: application.name.clone(),
+        version: application.in_force,
+        change,
+        count: Count::new(),
+    };
+    if let Some(counted) = known.iter().find(|it| it.identity() == upgrade.identity()) {
+        upgrade.count.clone_from(&counted.count);
+    }
+    upgrade.count.advance(source, application).await?;
+    Ok(Some(upgrade))
 }
 
 pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
     let (catalog, mut findings) = (assessment.catalog, Vec::new());
     for upgrade in &source.upgrades {
-        let (name, from) = (&upgrade.change.application, upgrade.change.from.map(Version));
-        let own = catalog.active_version(name).map(|own| own.manifest.version);
-        // An earlier version has the previous version's values in its rows. `earlier_version` covers that case.
-        let application = source.applications.iter().find(|it| it.name == *name);
-        let Some(application) = application.filter(|_| own > from) else {
+        let name = &upgrade.application;
+        let Some(application) = source.applications.iter().find(|it| it.name == *name) else {
             continue;
         };
-        findings.extend(upgrade.deadline(application));
-        // A cluster that has served before, and has the same upgrade open, retains the values itself.
-        let reversible = catalog.applications.get(name).and_then(|it| it.reversible);
-        let own_from = reversible.and_then(|id| catalog.upgrade(id)?.from);
-        if !assessment.is_revert() || own_from != from {
-            findings.extend(upgrade.losses(application, &source.retained_tables));
+        if let Some(change) = &upgrade.change {
+            let from = change.from.map(Version);
+            // An earlier version has the previous version's values in its rows. `earlier_version` covers that case.
+            if catalog.active_version(name).map(|own| own.manifest.version) <= from {
+                continue;
+            }
+            findings.extend(deadline(upgrade, change, application));
+            // A cluster that has served before, and has the same upgrade open, retains the values itself.
+            let reversible = catalog.applications.get(name).and_then(|it| it.reversible);
+            if assessment.is_revert() && reversible.and_then(|id| catalog.upgrade(id)?.from) == from {
+                continue;
+            }
         }
+        findings.extend(upgrade.losses(application, &source.retained_tables));
+        findings.extend(
+            upgrade
+                .pending_count(source.is_fenced)
+                .filter(|_| !assessment.excludes(name)),
+        );
     }
     findings
 }
@@ -95,129 +112,184 @@ fn tables_of(application: &ApplicationInfo, version: Option<u32>) -> &[TableSpec
     }
 }
 
+/// Returns the previous version's tables that an upgrade reshapes or moves.
+fn converted<'a>(change: &ChangeRecord, application: &'a ApplicationInfo) -> Vec<&'a str> {
+    let new = tables_of(application, Some(change.to));
+    let is_converted = |old: &&TableSpec| {
+        let mut moves = application.moves.iter();
+        new.iter().any(|it| it.name == old.name && it.shape != old.shape)
+            || moves.any(|it| it.change == change.id && it.from == old.name)
+    };
+    let converted = tables_of(application, change.from).iter().filter(is_converted);
+    converted.map(|old| old.name.as_str()).collect()
+}
+
+/// Reports a deadline that can change the source's layout while its rows are copied in either direction.
+fn deadline(upgrade: &OpenUpgrade, change: &ChangeRecord, application: &ApplicationInfo) -> Option<Finding> {
+    let (name, id) = (&application.name, change.id);
+    let (old, new) = (
+        tables_of(application, change.from),
+        tables_of(application, Some(change.to)),
+    );
+    let has_same_tables = old.len() == new.len() && old.iter().all(|old| new.iter().any(|it| it.name == old.name));
+    // Only the count reveals the tables of a step.
+    let has_same_layout =
+        has_same_tables && converted(change, application).is_empty() && upgrade.count.tables.is_empty();
+    (change.confirm_by_ms.is_some() && !has_same_layout).then(|| {
+        let message = format!(
+            "change {id} of {name} is not confirmed at the source, so its deadline can revert it to another \
+             layout. Confirm it there (seachange change confirm {id}), or finalize or revert it"
+        );
+        Finding::new("unconfirmed_upgrade", FindingStatus::Blocked, name, message)
+    })
+}
+
 impl OpenUpgrade {
-    /// Returns the previous version's tables that the upgrade converts or moves, each with its count if there is one.
-    fn converted<'a>(&'a self, application: &'a ApplicationInfo) -> Vec<(&'a str, Option<&'a DroppedValues>)> {
-        if let Some(counts) = &self.counts {
-            return counts.iter().map(|it| (it.table.as_str(), Some(it))).collect();
-        }
-        let new = tables_of(application, Some(self.change.to));
-        let is_converted = |old: &&TableSpec| {
-            let mut moves = application.moves.iter();
-            new.iter().any(|it| it.name == old.name && it.shape != old.shape)
-                || moves.any(|it| it.change == self.change.id && it.from == old.name)
+    fn identity(&self) -> (&str, Option<u32>, Option<u64>) {
+        (&self.application, self.version, self.change.as_ref().map(|it| it.id))
+    }
+
+    /// Reports a count that has not ended. The takeover waits for it before the fence.
+    fn pending_count(&self, is_fenced: bool) -> Option<Finding> {
+        let name = &self.application;
+        let (status, message) = if is_fenced {
+            let message = format!("the layout of {name} has changed at the source during the cutover: try again");
+            (FindingStatus::Blocked, message)
+        } else {
+            let message =
+                format!("the source has not finished counting the values that only a revert of {name} restores");
+            (FindingStatus::Waiting, message)
         };
-        let converted = tables_of(application, self.change.from).iter().filter(is_converted);
-        converted.map(|old| (old.name.as_str(), None)).collect()
+        let is_pending = matches!(self.count.progress, Progress::At(_));
+        is_pending.then(|| Finding::new("uncounted_values", status, name, message))
     }
 
-    /// Reports a deadline that can change the source's layout while its rows are copied in either direction.
-    fn deadline(&self, application: &ApplicationInfo) -> Option<Finding> {
-        let (name, id) = (&application.name, self.change.id);
-        let old = tables_of(application, self.change.from);
-        let new = tables_of(application, Some(self.change.to));
-        let has_same_tables = old.len() == new.len() && old.iter().all(|old| new.iter().any(|it| it.name == old.name));
-        let has_same_layout = has_same_tables && self.converted(application).is_empty();
-        (self.change.confirm_by_ms.is_some() && !has_same_layout).then(|| {
-            let message = format!(
-                "change {id} of {name} is not confirmed at the source, so its deadline can revert it to another \
-                 layout. Confirm it there (seachange change confirm {id}), or finalize or revert it"
-            );
-            Finding::new("unconfirmed_upgrade", FindingStatus::Blocked, name, message)
-        })
-    }
-
-    /// Reports the tables that have, or may have, values that only the previous version can represent.
+    /// Reports the tables that have, or may have, values that only the previous layout can represent.
     fn losses(&self, application: &ApplicationInfo, retained: &[RetainedTable]) -> Vec<Finding> {
-        let (name, id, from) = (&application.name, self.change.id, self.change.from.unwrap_or_default());
-        let loss = |table: &str, problem: &str| {
-            let message = format!(
-                "change {id} of {name} is open at the source, and {problem} that only version {from} can \
-                 represent in table {table}, which the destination would lack. Finalize or revert the change there \
-                 first (seachange change finalize {id} --dry-run counts the values)"
-            );
-            let name = format!("{name}.{table}:previous");
-            Finding::new("previous_values", FindingStatus::Loss, name, message)
-        };
         let mut findings = Vec::new();
-        for (table, count) in self.converted(application) {
-            match count {
-                Some(count) if count.dropped > 0 => {
-                    let mut finding = loss(table, "retains values");
-                    finding.count = count.is_complete.then_some(count.dropped);
-                    findings.push(finding);
-                }
-                Some(count) if count.is_complete => {}
-                Some(_) | None => findings.push(loss(table, "may retain values")),
+        for (table, count) in &self.count.tables {
+            if count.dropped > 0 {
+                let mut finding = self.loss(table, "retains values");
+                finding.count = count.is_complete.then_some(count.dropped);
+                findings.push(finding);
+            } else if !count.is_complete && self.count.progress == Progress::Complete {
+                findings.push(self.loss(table, "may retain values"));
             }
         }
-        for old in tables_of(application, self.change.from) {
-            if retained
-                .iter()
-                .any(|it| it.application == *name && it.table == old.name)
-            {
-                findings.push(loss(&old.name, "retains rows"));
+        let Some(change) = &self.change else {
+            return findings;
+        };
+        let uncounted = match self.count.progress {
+            Progress::Unavailable => Some(FindingStatus::Loss),
+            // The revert of such an upgrade does not promise to restore them.
+            Progress::Unretained => Some(FindingStatus::Warning),
+            Progress::At(_) | Progress::Complete => None,
+        };
+        for table in converted(change, application) {
+            findings.extend(uncounted.map(|status| Finding {
+                status,
+                ..self.loss(table, "may retain values")
+            }));
+        }
+        for old in tables_of(application, change.from) {
+            if (retained.iter()).any(|it| it.application == self.application && it.table == old.name) {
+                findings.push(self.loss(&old.name, "retains rows"));
             }
         }
         findings
+    }
+
+    fn loss(&self, table: &str, problem: &str) -> Finding {
+        let name = &self.application;
+        let message = match self.change.as_ref().map(|it| (it.id, it.from.unwrap_or_default())) {
+            Some((id, from)) => format!(
+                "change {id} of {name} is open at the source, and {problem} that only version {from} can \
+                 represent in table {table}, which the destination would lack. Finalize or revert the change there \
+                 first (seachange change finalize {id} --dry-run counts the values)"
+            ),
+            None => format!(
+                "the conversion of collection {table} is open at the source, and {problem} that the destination would \
+                 lack. Finalize or revert it there first (seachange collection convert {table} counts the values)"
+            ),
+        };
+        Finding::new(
+            "previous_values",
+            FindingStatus::Loss,
+            format!("{name}.{table}:previous"),
+            message,
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use client::wire::DroppedValues;
+
     use super::*;
     use crate::migration::mock_cluster;
 
     const UNCHANGED: &str = r#"[{"name":"users"}]"#;
     const RESHAPED: &str = r#"[{"name":"users","shape":2}]"#;
 
-    /// Returns a cluster that ignores the request for the counts. Its version 2 has `tables`.
-    async fn released(stage: &'static str, tables: &'static str) -> Admin {
+    /// Returns a cluster of release 0.4.0 that has no values to count. Its version 2 has `tables`.
+    async fn released(stage: &'static str, tables: &'static str) -> (Admin, ApplicationInfo) {
         let version = |version: u32, tables: &str| {
             let manifest = format!(r#"{{"application":"shop","version":{version},"tables":{tables}}}"#);
             format!(r#"{{"manifest":{manifest},"code":{{"native":true}}}}"#)
         };
         let versions = [version(1, UNCHANGED), version(2, tables)].join(",");
+        let shop = format!(r#"{{"name":"shop","in_force":2,"reversible":7,"versions":[{versions}],"history":[]}}"#);
         let respond = move |path: &str| match path {
-            "/v1/apps/shop" => format!(r#"{{"name":"shop","in_force":2,"versions":[{versions}],"history":[]}}"#),
+            "/v1/apps/shop" => shop.clone(),
             "/v1/changes/7" => format!(
                 r#"{{"id":7,"application":"shop","from":1,"to":2,"stage":"{stage}","finalize":false,
                     "readiness":[],"blockers":[],"history":[]}}"#
             ),
+            "/v1/changes/7/finalize/dry-run" => r#"{"warnings":[]}"#.to_owned(),
             _ => r#"{"index":9,"journals":[],"enabled":true,"history":0}"#.to_owned(),
         };
-        mock_cluster::serve(respond).await
+        let source = mock_cluster::serve(respond).await;
+        (source.clone(), source.app("shop").await.unwrap())
     }
 
     async fn upgraded(tables: &'static str) -> (OpenUpgrade, ApplicationInfo) {
-        let source = released("switched", tables).await;
-        let upgrade = fetch_one(&source, 7, &[]).await.unwrap().unwrap();
-        (upgrade, source.app("shop").await.unwrap())
+        let (source, shop) = released("switched", tables).await;
+        (fetch_one(&source, &shop, &[]).await.unwrap().unwrap(), shop)
     }
 
-    fn counted(dropped: u64, is_complete: bool) -> Vec<DroppedValues> {
+    fn counted(dropped: u64, is_complete: bool, progress: Progress) -> Count {
         let mut count = DroppedValues::default();
-        (count.table, count.dropped, count.is_complete) = ("users".into(), dropped, is_complete);
-        vec![count]
+        (count.dropped, count.is_complete) = (dropped, is_complete);
+        let tables = [("users".to_owned(), count)].into();
+        Count { tables, progress }
     }
 
     #[tokio::test]
     async fn only_lossless_upgrades_need_no_acceptance() {
         let (mut upgrade, shop) = upgraded(RESHAPED).await;
-        for (counts, expected) in [
-            (Some(counted(0, true)), None),
-            (Some(counted(3, true)), Some(Some(3))),
-            (Some(counted(3, false)), Some(None)),
-            (Some(counted(0, false)), Some(None)),
-            (None, Some(None)),
+        assert_eq!(upgrade.losses(&shop, &[]), []);
+        for (count, expected) in [
+            (counted(0, true, Progress::Complete), None),
+            (counted(3, true, Progress::Complete), Some(Some(3))),
+            (counted(3, false, Progress::Complete), Some(None)),
+            (counted(0, false, Progress::At("1-aa".into())), None),
+            (counted(0, false, Progress::Unavailable), Some(None)),
+            (counted(0, false, Progress::Unretained), None),
         ] {
-            upgrade.counts = counts;
-            let loss = upgrade.losses(&shop, &[]).pop();
+            upgrade.count = count;
+            let loss = upgrade.losses(&shop, &[]).pop_if(|it| it.status == FindingStatus::Loss);
             assert!(loss.iter().all(|it| it.is_covered_by("shop.users:previous")));
             assert_eq!(loss.map(|it| it.count), expected);
         }
-        let (upgrade, shop) = upgraded(UNCHANGED).await;
-        assert_eq!(upgrade.losses(&shop, &[]), []);
+    }
+
+    #[tokio::test]
+    async fn unfinished_count_delays_the_fence() {
+        let mut upgrade = upgraded(RESHAPED).await.0;
+        assert_eq!(upgrade.pending_count(true), None);
+        upgrade.count.progress = Progress::At("1-aa".into());
+        let statuses = [false, true].map(|is_fenced| upgrade.pending_count(is_fenced).unwrap().status);
+        assert_eq!(statuses, [FindingStatus::Waiting, FindingStatus::Blocked]);
     }
 
     #[tokio::test]
@@ -234,26 +306,31 @@ mod tests {
     async fn deadline_blocks_only_another_layout() {
         let extended = r#"[{"name":"users"},{"name":"visits"}]"#;
         for (tables, is_blocked) in [(UNCHANGED, false), (RESHAPED, true), (extended, true)] {
-            let (mut upgrade, shop) = upgraded(tables).await;
-            assert_eq!(upgrade.deadline(&shop), None);
-            upgrade.change.confirm_by_ms = Some(1);
-            assert_eq!(upgrade.deadline(&shop).is_some(), is_blocked);
+            let (upgrade, shop) = upgraded(tables).await;
+            let mut change = upgrade.change.clone().unwrap();
+            assert_eq!(deadline(&upgrade, &change, &shop), None);
+            change.confirm_by_ms = Some(1);
+            assert_eq!(deadline(&upgrade, &change, &shop).is_some(), is_blocked);
         }
     }
 
     #[tokio::test]
     async fn count_is_reused_for_one_version() {
-        let (source, mut known) = (released("switched", RESHAPED).await, [upgraded(RESHAPED).await.0]);
-        known[0].counts = Some(counted(0, true));
-        let reused = fetch_one(&source, 7, &known).await.unwrap().unwrap();
-        assert_eq!(reused.counts, known[0].counts);
-        known[0].change.to = 3;
-        assert_eq!(fetch_one(&source, 7, &known).await.unwrap().unwrap().counts, None);
+        let ((source, shop), mut known) = (released("switched", RESHAPED).await, [upgraded(RESHAPED).await.0]);
+        known[0].count = counted(0, true, Progress::Complete);
+        for (version, tables) in [(2, 1), (3, 0)] {
+            known[0].version = Some(version);
+            let upgrade = fetch_one(&source, &shop, &known).await.unwrap().unwrap();
+            assert_eq!(upgrade.count.tables.len(), tables);
+        }
     }
 
     #[tokio::test]
     async fn concurrent_revert_repeats_the_check() {
-        let source = released("reverted", RESHAPED).await;
-        assert!(matches!(fetch_one(&source, 7, &[]).await, Err(Error::Unavailable(_))));
+        let (source, shop) = released("reverted", RESHAPED).await;
+        assert!(matches!(
+            fetch_one(&source, &shop, &[]).await,
+            Err(Error::Unavailable(_))
+        ));
     }
 }

@@ -1,0 +1,146 @@
+//! Counts, at the source, the values that only a revert of an open upgrade or conversion would restore.
+//!
+//! The active version cannot write such values. A count therefore stays an upper bound while that version is active, and
+//! each check of a takeover continues the count of the one before.
+
+use std::collections::BTreeMap;
+
+use client::wire::{ApplicationInfo, Code, DroppedValues, FinalizePreview, FinalizePreviewRequest};
+use client::{Admin, Error};
+
+/// The progress of a count.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// More rows follow this cursor.
+    At(String),
+    Complete,
+    /// The source's release cannot count the values, or does not let this cluster do so.
+    Unavailable,
+    /// The source's release predates the retention of values.
+    Unretained,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Count {
+    /// The tables examined so far. The count of a table ends at its first page with values.
+    pub tables: BTreeMap<String, DroppedValues>,
+    pub progress: Progress,
+}
+
+impl Count {
+    pub fn new() -> Count {
+        Count {
+            tables: BTreeMap::new(),
+            progress: Progress::At(String::new()),
+        }
+    }
+
+    /// Continues the count until it is complete, or a page ends within a table.
+    pub async fn advance(&mut self, source: &Admin, application: &ApplicationInfo) -> Result<(), Error> {
+        while let Progress::At(cursor) = &self.progress {
+            let page = match source.previous_values(&application.name, cursor).await {
+                // Release 0.2.0 does not have the route.
+                Err(error) if error.code() == Code::NotFound => None,
+                page => page?,
+            };
+            let page = match (page, application.reversible) {
+                (Some(page), _) => Ok(page),
+                (None, Some(id)) => released_page(source, id, cursor).await?,
+                (None, None) => return self.read_released_conversions(source, application).await,
+            };
+            let is_within_table = match page {
+                Ok(page) => self.add(page),
+                Err(progress) => {
+                    self.progress = progress;
+                    false
+                }
+            };
+            if is_within_table {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a page, and returns whether the count continues in the same table.
+    fn add(&mut self, page: FinalizePreview) -> bool {
+        let found = page.findings.unwrap_or_default();
+        let is_within_table = found.dropped == 0 && page.next != page.next_table;
+        let next = if is_within_table { page.next } else { page.next_table };
+        self.progress = next.map_or(Progress::Complete, Progress::At);
+        if !found.table.is_empty() {
+            self.tables.entry(found.table.clone()).or_default().merge(found);
+        }
+        is_within_table
+    }
+
+    /// Reads the first page of each open conversion, which is all that release 0.4.0 reports.
+    async fn read_released_conversions(&mut self, source: &Admin, application: &ApplicationInfo) -> Result<(), Error> {
+        let has_conversions = match source.internal_commands(&application.name).await {
+            Err(error) if error.code() == Code::NotFound => false,
+            found => found?.has_open_steps,
+        };
+        let versions = application.versions.iter();
+        let active = versions.filter(|it| has_conversions && Some(it.manifest.version) == application.in_force);
+        for table in active.flat_map(|it| &it.manifest.tables) {
+            match source.conversion_discards(&table.name).await {
+                Err(error) if error.code() == Code::NotFound => {}
+                found => self.tables.extend(found?.map(|it| (table.name.clone(), it))),
+            }
+        }
+        self.progress = Progress::Complete;
+        Ok(())
+    }
+}
+
+/// Reads a page from the dry run of a finalization, or returns the reason why the source has none.
+async fn released_page(source: &Admin, id: u64, cursor: &str) -> Result<Result<FinalizePreview, Progress>, Error> {
+    let mut request = FinalizePreviewRequest::default();
+    request.cursor = Some(cursor.to_owned());
+    match source.preview_finalize(id, &request).await {
+        Ok(page) => Ok(Ok(page)),
+        Err(error) if error.code() == Code::NotFound => Ok(Err(Progress::Unretained)),
+        Err(error) if matches!(error.code(), Code::PermissionDenied | Code::ChangeRefused) => {
+            Ok(Err(Progress::Unavailable))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::migration::mock_cluster;
+
+    /// Returns a source whose table `users` has two pages, and `visits` one. The second page has `dropped` values.
+    async fn source(dropped: u64) -> Admin {
+        let page = |table: &str, dropped: u64, is_complete: bool, cursors: &str| {
+            format!(
+                r#"{{"index":9,"journals":[],"enabled":true,"history":0,"previous_values":{{{cursors}"warnings":[],
+                    "findings":{{"table":"{table}","dropped":{dropped},"is_complete":{is_complete},"examined":9,
+                    "fields":{{}},"unreadable":0,"unreadable_keys":[],"is_redacted":true}}}}}}"#
+            )
+        };
+        let respond = move |path: &str| match path.rsplit('=').next() {
+            _ if path == "/v1/apps/shop" => r#"{"name":"shop","reversible":7,"versions":[],"history":[]}"#.to_owned(),
+            Some("") => page("users", 0, false, r#""next":"1-aa","next_table":"2-","#),
+            Some("1-aa") => page("users", dropped, true, r#""next":"2-","next_table":"2-","#),
+            _ => page("visits", 0, true, ""),
+        };
+        mock_cluster::serve(respond).await
+    }
+
+    #[tokio::test]
+    async fn count_continues_in_later_checks() {
+        for dropped in [0, 3] {
+            let (source, mut count) = (source(dropped).await, Count::new());
+            let shop = source.app("shop").await.unwrap();
+            count.advance(&source, &shop).await.unwrap();
+            assert_eq!(count.progress, Progress::At("1-aa".into()));
+            count.advance(&source, &shop).await.unwrap();
+            assert_eq!(count.progress, Progress::Complete);
+            let counts = count.tables.values().map(|it| (it.dropped, it.is_complete));
+            assert_eq!(Vec::from_iter(counts), [(dropped, true), (0, true)]);
+        }
+    }
+}
