@@ -3,7 +3,9 @@
 use super::Admin;
 use crate::Error;
 use crate::http::{escape, query_string};
-use crate::wire::{ExportParameters, ExportedRows, ImportBatch, MigrationRows, MigrationRowsTaken};
+use crate::wire::{
+    ExportParameters, ExportedRows, ImportBatch, ImportDryRun, ImportDryRunRequest, MigrationRows, MigrationRowsTaken,
+};
 
 impl Admin {
     /// Returns a page of rows in the form that [`Admin::import_rows`] accepts.
@@ -33,6 +35,14 @@ impl Admin {
     /// [extension](crate::wire::ImportRow::extension).
     pub async fn import_rows(&self, id: u64, rows: &ImportBatch) -> Result<MigrationRowsTaken, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}/rows"), rows).await
+    }
+
+    /// Returns the reasons why an import would reject rows. It writes nothing.
+    ///
+    /// # Errors
+    /// Fails with `not_found` if the node runs release 0.4.0 or earlier.
+    pub async fn check_import(&self, request: &ImportDryRunRequest) -> Result<ImportDryRun, Error> {
+        self.http.post_idempotent("/v1/imports/dry-run", request).await
     }
 }
 

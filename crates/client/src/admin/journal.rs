@@ -16,7 +16,7 @@ impl Admin {
         self.http.get_json("/v1/journals").await
     }
 
-    /// Counts one page of the values that only a revert of an application's open upgrade or conversions would restore.
+    /// Counts one page of the values that only a revert of an application's open upgrade would restore.
     /// `cursor` is empty for the first page. Returns `None` if the node runs release 0.4.0 or earlier.
     ///
     /// # Errors

@@ -4,8 +4,8 @@ use super::Admin;
 use crate::Error;
 use crate::http::{escape, query_string};
 use crate::wire::{
-    DroppedValues, FinalizePreview, FinalizePreviewRequest, PurgeRemaindersRequest, RemainderList, RemainderPage,
-    RemainderParameters, RemaindersPurged, RevertPreview, RevertResponse, StepRequest,
+    FinalizePreview, FinalizePreviewRequest, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters,
+    RemaindersPurged, RevertPreview, RevertResponse, StepRequest,
 };
 
 impl Admin {
@@ -74,19 +74,5 @@ impl Admin {
     pub async fn preview_finalize(&self, id: u64, request: &FinalizePreviewRequest) -> Result<FinalizePreview, Error> {
         let path = format!("/v1/changes/{id}/finalize/dry-run");
         self.http.post_idempotent(&path, request).await
-    }
-
-    /// Returns the values that finalizing a collection's conversion would discard from its first 10,000 documents.
-    /// Returns `None` if the conversion has not switched, or the caller may not read the collection.
-    ///
-    /// # Errors
-    /// Fails with `not_found` if the collection has no open conversion.
-    pub async fn conversion_discards(&self, collection: &str) -> Result<Option<DroppedValues>, Error> {
-        #[derive(serde::Deserialize)]
-        struct Conversion {
-            discards: Option<DroppedValues>,
-        }
-        let path = format!("/v1/collections/{}/conversion", escape(collection));
-        Ok(self.http.get_json::<Conversion>(&path).await?.discards)
     }
 }

@@ -34,7 +34,7 @@ use crate::kafka::{group_changes, group_routes, producer_ids, redirect, topic_ro
 use crate::migration::export;
 use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
 use crate::migration::topics as topic_migrations;
-use crate::migration::{handover, journals, migrations, progress, takeovers, withdraw};
+use crate::migration::{handover, import_dry_run, journals, migrations, progress, takeovers, withdraw};
 use crate::security::audit::Operation;
 use crate::security::route_permission::RoutePermission;
 use crate::security::route_permission::RoutePermission::{
@@ -212,6 +212,7 @@ routes! {
     Local    Bulk     Control  POST   "/v1/handover/take-back/dry-run" => revert_dry_run::at_predecessor, To(Vouch);
     Local    Bulk     Control  POST   "/v1/handover/topics" => topic_migrations::page, To(Operate);
     Local    Operator Control  GET    "/v1/health" => health::show, To(See);
+    Local    Bulk     Control  POST   "/v1/imports/dry-run" => import_dry_run::check, To(Operate);
     Local    Operator Control  GET    "/v1/journals" => journals::list, To(See);
     Local    Bulk     Control  POST   "/v1/journals/{app}/pages" => journals::page, Within(Read, "{app}", "_journal");
     Local    Operator Control  DELETE "/v1/journals/{app}/readers/{cluster}" => journals::remove_reader, To(Operate);

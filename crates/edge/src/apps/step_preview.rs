@@ -21,8 +21,8 @@ use crate::tables::remainders::{self, Position};
 
 /// The maximum number of rows that one request examines.
 pub(crate) const PAGE_ROWS_MAX: u64 = 10_000;
-/// The time after which a request starts no further read.
-const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
+/// The time after which a request starts no further read. It is well below the timeout of a node's first attempt.
+const PAGE_TIME_MAX: Duration = Duration::from_millis(300);
 
 const STEP: &[Code] = &[
     Code::UnknownChange,

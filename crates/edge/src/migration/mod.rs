@@ -3,6 +3,7 @@
 mod details;
 pub(crate) mod export;
 pub(crate) mod handover;
+pub(crate) mod import_dry_run;
 pub(crate) mod journals;
 pub(crate) mod migrations;
 pub(crate) mod progress;

@@ -55,20 +55,15 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
     Ok(tables)
 }
 
-/// Counts one page of the values that only a revert of an application's open upgrade or conversions would restore.
+/// Counts one page of the values that only a revert of an application's open upgrade would restore.
 pub(super) async fn previous_values(
     api: &Api,
     catalog: &Catalog,
     name: &str,
     position: &Position,
 ) -> Result<FinalizePreview, ApiError> {
-    let application = catalog.applications.get(name);
-    let upgrade = application.and_then(|it| catalog.upgrade(it.reversible?));
+    let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
     let mut tables = upgrade.map_or_else(BTreeMap::new, |it| step_preview::converted_tables(catalog, it));
-    let own = application.into_iter().flat_map(|it| &it.tables);
-    let converted = own.filter(|(table, _)| catalog.detached_step(name, table).is_some_and(|it| it.switched));
-    tables.extend(converted.map(|(table, id)| (*id, table.as_str())));
-
     let (mut tables, mut page) = (tables.split_off(&position.table), FinalizePreview::default());
     let Some((id, table)) = tables.pop_first() else {
         return Ok(page);

@@ -362,6 +362,7 @@ impl Fake {
             Read::RequestKey { .. } | Read::InLayout { .. } => unimplemented!("the fake has one layout and no keys"),
             Read::Usage { application }
             | Read::Remainders { application, .. }
+            | Read::FailedImports { application, .. }
             | Read::Query { application, .. }
             | Read::QueryWithRetainedTable { application, .. } => (application, None),
         };
@@ -399,6 +400,10 @@ impl Fake {
                 ReadValue::Pairs { pairs, more }
             }
             Read::RequestKey { .. } | Read::InLayout { .. } => unreachable!(),
+            Read::FailedImports { .. } => ReadValue::Pairs {
+                pairs: Vec::new(),
+                more: false,
+            },
             Read::Remainders { .. } => ReadValue::Remainders(Box::default()),
             Read::Usage { application } => ReadValue::Usage(vec![Usage {
                 application,

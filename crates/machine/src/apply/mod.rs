@@ -106,6 +106,9 @@ impl Machine {
         if !self.catalog.schedules.is_empty() {
             self.hold_abandoned_schedules(world)?;
         }
+        if !self.catalog.observations.is_empty() {
+            self.catalog_mut().forget_observations();
+        }
         self.retry_after_switch(world)
     }
 

@@ -48,6 +48,7 @@ impl Machine {
         | Read::Scan { application, .. }
         | Read::Usage { application }
         | Read::Remainders { application, .. }
+        | Read::FailedImports { application, .. }
         | Read::Query { application, .. }
         | Read::QueryWithRetainedTable { application, .. }) = read
         else {
@@ -57,6 +58,10 @@ impl Machine {
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
             return (Err(self.catalog.inactive_read_error(application)), false);
         };
+        if let Read::FailedImports { table, rows, .. } = read {
+            let failed = self.failed_imports(&tables, (table, rows), state, converter);
+            return (failed.map_err(|stop| read_misuse(Misuse::Stop(stop))), false);
+        }
         let tables = match (layout, read) {
             (Some(layout), Read::Get { table, .. } | Read::Scan { table, .. }) => {
                 match self.catalog.tables_in_layout(tables, table, layout, state) {
@@ -79,6 +84,7 @@ impl Machine {
             | Read::RequestKey { .. }
             | Read::Usage { .. }
             | Read::Remainders { .. }
+            | Read::FailedImports { .. }
             | Read::Query { .. }
             | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
         };
@@ -169,7 +175,9 @@ impl Machine {
                 let (pairs, more) = page.map_err(read_misuse)?;
                 Ok(ReadValue::Pairs { pairs, more })
             }
-            Read::InLayout { .. } | Read::RequestKey { .. } => self.read_without_application(read, state),
+            Read::InLayout { .. } | Read::RequestKey { .. } | Read::FailedImports { .. } => {
+                self.read_without_application(read, state)
+            }
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
             Read::Remainders { request, .. } => {
                 let page = crate::tables::remainders::serve(&self.catalog, state, path, request);

@@ -133,6 +133,7 @@ impl Machine {
         self.pause_new_keys();
         if self.catalog.has(Feature::JournaledTimers) {
             self.review_schedules(world)?;
+            self.purge_replies_of_dropped_collections(index);
         } else {
             self.forget_timers_due(world)?;
         }
@@ -148,6 +149,19 @@ impl Machine {
             super::end_from(catalog, *other, (index, time));
         }
         Ok(())
+    }
+
+    /// Deletes the replies of the collections that the lost cluster has dropped, whose documents may be deleted here too.
+    fn purge_replies_of_dropped_collections(&mut self, index: Index) {
+        let catalog = self.catalog.clone();
+        let migrations = catalog
+            .migrations()
+            .filter(|(.., it)| catalog.is_builtin_documents(&it.plan.application));
+        for observed in migrations.filter_map(|(id, ..)| catalog.observations.get(&id)) {
+            for collection in &observed.source.dropped_tables {
+                self.purge_replies(index, crate::DOCUMENTS, Some(collection));
+            }
+        }
     }
 
     /// Releases the timers that were copied back with their rows, and holds the others. The host sets those of the

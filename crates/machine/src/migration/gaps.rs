@@ -46,6 +46,12 @@ impl Catalog {
             self.cluster.service.others().contains_key(&source) || takeover.is_some_and(|it| it.1.is_reverse());
         let following = || self.migrations_from(source).filter(|(.., it)| it.plan.follow);
         let mut findings: Vec<_> = following().flat_map(|(id, _, it)| self.gaps_of(id, it)).collect();
+        findings.extend(following().flat_map(|(id, _, it)| self.source_losses(id, &it.plan.application)));
+        if takeover.is_some() {
+            let message = "the takeover cannot use the source's replies, offsets, tokens and roles, because they may \
+                           refer to commands that have not arrived";
+            findings.push(loss("client_state", CLIENT_STATE, message.to_owned()));
+        }
         // An application can have several migrations.
         let mut messages = std::collections::BTreeSet::new();
         findings.retain(|finding| messages.insert(finding.message.clone()));
@@ -145,6 +151,12 @@ impl Catalog {
                 loss("row_gap", &format!("{name}:rows"), message)
             }
         }];
+        let targets = self.replications.get(&id).into_iter().flat_map(|it| &it.targets);
+        for (table, target) in targets.filter(|(_, it)| plan.whole && plan.since.is_none() && it.target_only.rows > 0) {
+            let count = target.target_only.rows;
+            let message = format!("rows of table {name}.{table} that the source lacks, and may have deleted: {count}");
+            findings.push(loss("target_only_rows", &format!("{name}:rows"), message).with_count(count));
+        }
         for (stream, progress) in plan.streams.iter().zip(&migration.streams) {
             if position.is_none() || progress.reached != position {
                 let message =
@@ -166,6 +178,34 @@ impl Catalog {
             findings.extend(self.schedule_losses(name, fault));
         }
         findings
+    }
+
+    /// Reports the changes of the source's application that its migration has observed, but cannot copy.
+    fn source_losses(&self, id: ChangeId, name: &str) -> Vec<Finding> {
+        let Some(source) = self.observations.get(&id).map(|it| &it.source) else {
+            return Vec::new();
+        };
+        if source.is_removed {
+            let message = format!(
+                "the source has removed or purged {name}, or has stopped recording its changes. This cluster has the rows, \
+                 timers and replies from before that, and may have later events"
+            );
+            return vec![loss("removed_application", name, message)];
+        }
+        let new = source
+            .new_tables
+            .iter()
+            .map(|table| ("table", table, "exists only in the source, and is lost"));
+        let dropped = (source.dropped_tables.iter())
+            .map(|table| ("dropped_table", table, "was dropped in the source, and may return"));
+        let finding = |(code, table, fault)| {
+            loss(
+                code,
+                &format!("{name}.{table}"),
+                format!("table {name}.{table} {fault}"),
+            )
+        };
+        new.chain(dropped).map(finding).collect()
     }
 
     fn schedule_losses(&self, name: &str, fault: &str) -> Vec<Finding> {

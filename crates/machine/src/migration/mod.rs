@@ -12,6 +12,7 @@ pub mod journal;
 pub mod kafka_import;
 mod mapping;
 pub mod model;
+mod observations;
 pub mod registry;
 mod replication;
 mod rows;

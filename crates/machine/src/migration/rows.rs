@@ -8,12 +8,14 @@ use super::settle;
 use crate::command::imports::Imports;
 use crate::command::run::command_outcome;
 use crate::command::tables::Tables;
+use crate::command::write_path::commit::PendingWrites;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::{
-    CallOutcome, ChangeId, Decision, Feature, ImportRows, ImportedRow, Index, MigrationTable, Misuse, Outcome,
-    PlanMigration, Reply, RequestView, RowViolation, Stop, TRANSFORM, TableProgress, Trap, Unconverted, refused,
+    Applications, CallOutcome, ChangeId, Decision, Feature, ImportRows, ImportedRow, Index, MigrationTable, Misuse,
+    Outcome, PlanMigration, ReadValue, Reply, RequestView, RowViolation, StateRead, Stop, TRANSFORM, TableProgress,
+    Trap, Unconverted, refused,
 };
 
 /// Returns the message for an outcome that did not import its row.
@@ -32,6 +34,27 @@ pub(super) fn violation(key: &Bytes, reason: String) -> RowViolation {
         duplicate_of: None,
         reason: Unconverted::new(Bytes::new(), reason).reason,
     }
+}
+
+/// Returns the writes that import one row. The inner error is the reason why it cannot be imported.
+fn write_row(
+    path: WritePath<'_>,
+    plan: Option<&PlanMigration>,
+    spec: &MigrationTable,
+    row: &ImportedRow,
+) -> Result<Result<(ImportResult, PendingWrites), String>, Stop> {
+    let mut imports = Imports::new(path);
+    let (taken, mut outcome) = match imports.import_row(plan, spec, row) {
+        Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
+        Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
+    };
+    let mut path = imports.into_path();
+    path.finish_call(&mut outcome);
+    let writes = path.take_writes();
+    Ok(match command_outcome(outcome, true)? {
+        Outcome::Applied(_) => Ok((taken, writes)),
+        outcome => Err(failure_message(&outcome)),
+    })
 }
 
 impl Machine {
@@ -149,28 +172,37 @@ impl Machine {
             index,
             position,
         };
-        let mut imports = Imports::new(WritePath::new(
-            &origin,
-            tables,
-            &*world.txn,
-            world.converter,
-            self.position.time,
-        ));
-        let (taken, mut outcome) = match imports.import_row(plan, spec, row) {
-            Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
-            Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
-        };
-        let mut path = imports.into_path();
-        path.finish_call(&mut outcome);
-        let mut writes = path.take_writes();
-        drop(path);
-        match command_outcome(outcome, true)? {
-            Outcome::Applied(_) => {
+        let path = WritePath::new(&origin, tables, &*world.txn, world.converter, self.position.time);
+        Ok(match write_row(path, Some(plan), spec, row)? {
+            Ok((taken, mut writes)) => {
                 self.commit(&mut writes, &origin, tables, world.txn)?;
-                Ok(Ok(taken))
+                Ok(taken)
             }
-            outcome => Ok(Err(failure_message(&outcome))),
-        }
+            Err(reason) => Err(reason),
+        })
+    }
+
+    /// Serves [`crate::Read::FailedImports`].
+    pub(crate) fn failed_imports(
+        &self,
+        tables: &Tables<'_>,
+        (spec, rows): (&MigrationTable, &[ImportedRow]),
+        state: &dyn StateRead,
+        converter: &mut dyn Applications,
+    ) -> Result<ReadValue, Stop> {
+        let (cause, index) = (WriteCause::Import, self.applied());
+        let check = |(position, row): (usize, &ImportedRow)| {
+            let origin = WriteOrigin { cause, index, position };
+            let path = WritePath::new(&origin, tables, state, converter, self.position.time);
+            let reason = write_row(path, None, spec, row)?
+                .err()
+                .map(|reason| violation(&row.key, reason).reason);
+            Ok(reason.map(|reason| (Bytes::from(row.cursor.clone()), Bytes::from(reason))))
+        };
+        let failures: Result<Vec<_>, Stop> = rows.iter().enumerate().map(check).collect();
+        converter.end_entry();
+        let pairs = failures?.into_iter().flatten().collect();
+        Ok(ReadValue::Pairs { pairs, more: false })
     }
 
     /// Imports one row by sending it to the application as a command. The inner error is the reason why the command did

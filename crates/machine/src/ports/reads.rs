@@ -54,6 +54,13 @@ pub enum Read {
         application: String,
         request: listing::Request,
     },
+    /// The rows that an import would reject, as pairs of a row's cursor and the reason. Each row is checked separately.
+    FailedImports {
+        /// The application's name.
+        application: String,
+        table: crate::MigrationTable,
+        rows: Vec<crate::ImportedRow>,
+    },
     /// A query that runs application code.
     Query {
         /// The application's name.

@@ -34,14 +34,14 @@ pub fn plan(seed: u64) -> Script {
         }
     }
     plan.push(length, Action::Heal);
-    let has_topics = !LOSSY.iter().any(|it| enabled.contains(it)) && plan.rng.flip();
+    let workload = match (plan.rng.flip(), LOSSY.iter().any(|it| enabled.contains(it))) {
+        (false, _) => Workload::Witness,
+        (true, false) => Workload::WitnessWithTopics,
+        (true, true) => Workload::WitnessWithTransactions,
+    };
     Script {
         clients: 0,
-        workloads: vec![if has_topics {
-            Workload::WitnessWithTopics
-        } else {
-            Workload::Witness
-        }],
+        workloads: vec![workload],
         backup: enabled.contains(&Operation::Restore),
         ..plan.into_script(seed, nodes, second_nodes, level)
     }

@@ -51,6 +51,7 @@ pub(super) struct Status {
     pub disruptions: u64,
     /// The position of the cluster that has been destroyed.
     pub destroyed: Option<usize>,
+    is_redirected: bool,
     /// The procedures that have followed the loss of a cluster.
     pub outcomes: Vec<&'static str>,
     last_error: String,
@@ -147,6 +148,20 @@ impl Context {
 
     pub fn destroyed(&self) -> Option<usize> {
         self.status.lock().destroyed
+    }
+
+    /// Makes the Kafka clients connect to the second cluster, which has replaced the destroyed first one.
+    pub fn redirect_to_successor(&self) {
+        self.status.lock().is_redirected = true;
+    }
+
+    /// Returns the HTTP addresses of the cluster to which the Kafka clients connect first.
+    pub fn bootstrap_addresses(&self) -> &[String] {
+        if self.status.lock().is_redirected {
+            &self.target.successor
+        } else {
+            &self.target.addresses
+        }
     }
 
     pub fn record_outcome(&self, outcome: &'static str) {

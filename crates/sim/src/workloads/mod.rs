@@ -71,11 +71,13 @@ pub enum Workload {
     Witness,
     /// The witness workload, beside the Kafka workload.
     WitnessWithTopics,
+    /// Like `Witness`, with Kafka transactions that may be lost, but only whole.
+    WitnessWithTransactions,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 17] = [
+    pub const ALL: [Workload; 18] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -93,12 +95,16 @@ impl Workload {
         Workload::KafkaAdmin,
         Workload::Witness,
         Workload::WitnessWithTopics,
+        Workload::WitnessWithTransactions,
     ];
 
     /// Returns whether the workload belongs to the combined suite, which has no other applications.
     #[must_use]
     pub fn is_combined(self) -> bool {
-        matches!(self, Workload::Witness | Workload::WitnessWithTopics)
+        matches!(
+            self,
+            Workload::Witness | Workload::WitnessWithTopics | Workload::WitnessWithTransactions
+        )
     }
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -169,6 +175,7 @@ impl Workload {
             Workload::KafkaAdmin => "kafka-admin",
             Workload::Witness => "witness",
             Workload::WitnessWithTopics => "witness-with-topics",
+            Workload::WitnessWithTransactions => "witness-with-transactions",
         }
     }
 
@@ -189,7 +196,7 @@ impl Workload {
             Workload::Steps | Workload::Conversions => Feature::Steps,
             Workload::KafkaImport => Feature::KafkaImports,
             Workload::KafkaAdmin => Feature::Acls,
-            Workload::Witness | Workload::WitnessWithTopics => Feature::RequestKeys,
+            Workload::Witness | Workload::WitnessWithTopics | Workload::WitnessWithTransactions => Feature::RequestKeys,
         }
     }
 
@@ -211,8 +218,9 @@ impl Workload {
             Workload::Conversions => documents::conversions::run(context).await,
             Workload::KafkaImport => kafka::import::run(context).await,
             Workload::KafkaAdmin => kafka::admin::run(context).await,
-            Workload::Witness => witness::run(context, false).await,
-            Workload::WitnessWithTopics => witness::run(context, true).await,
+            Workload::Witness => witness::run(context, witness::Topics::None).await,
+            Workload::WitnessWithTopics => witness::run(context, witness::Topics::Lossless).await,
+            Workload::WitnessWithTransactions => witness::run(context, witness::Topics::Lossy).await,
         }
     }
 }
@@ -260,7 +268,9 @@ pub fn endpoints(workloads: &[Workload]) -> Option<EndpointsFn> {
     workloads.iter().find_map(|workload| match workload {
         Workload::Calls => Some(calls::endpoints as EndpointsFn),
         Workload::Releases => Some(releases::endpoints as EndpointsFn),
-        Workload::Witness | Workload::WitnessWithTopics => Some(witness::endpoints as EndpointsFn),
+        Workload::Witness | Workload::WitnessWithTopics | Workload::WitnessWithTransactions => {
+            Some(witness::endpoints as EndpointsFn)
+        }
         _ => None,
     })
 }

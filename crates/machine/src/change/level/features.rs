@@ -210,6 +210,8 @@ features! {
     JournaledCommands 5 "a cluster revert misses a value that is changed and changed back within one log entry";
     /// Migrations detect rows that a reverse map sends to the same field of one row.
     MapOverlaps 5 "a cluster revert retains only one of the rows that a reverse map sends to the same field";
+    /// A migration records the tables that its source has added or dropped, and the rows that arrive during an upgrade.
+    SourceObservations 5 "a reopening, a stopped migration or a cluster revert can lose collections or values without naming them";
     /// The reverted values of a row are displaced if it has no capacity to record a field that is changed back.
     DisplacedDetours 5 "an upgrade can restore a value from another cluster whose field was changed and changed back";
 }

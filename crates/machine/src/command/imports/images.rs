@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::Imports;
-use crate::Misuse;
+use super::{Imports, RowName};
 use crate::command::buffer::RowId;
 use crate::command::row_writer::UndeclaredFields;
 use crate::migration::model::journal::RowImage;
+use crate::{Feature, Misuse};
 
 impl Imports<'_> {
     /// Converts a row to the active version's shape. If it is the stored row, this also restores its remainder.
@@ -21,9 +21,22 @@ impl Imports<'_> {
                 .remainders
                 .in_shape(&mut self.path.buffer, RowId::new(table, id, key), &row, shape);
         }
-        self.path
-            .buffer
-            .convert(self.tables.version, table, key, &image.document, image.shape, shape)
+        let (buffer, version) = (&mut self.path.buffer, self.tables.version);
+        match buffer.convert(version, table, key, &image.document, image.shape, shape) {
+            // The source converts the rows of its later shapes, and sends a row unchanged if that fails.
+            Err(Misuse::Failed(_)) if image.shape > shape && self.tables.catalog.has(Feature::CheckedImports) => {
+                Err(RowName {
+                    from: table,
+                    to: table,
+                    key,
+                }
+                .invalid(format!(
+                    "the source cannot convert it from shape {} to shape {shape}",
+                    image.shape
+                )))
+            }
+            converted => converted,
+        }
     }
 
     /// Returns a row as it would be stored now: in the active version's shape, and not expiring before the log time.

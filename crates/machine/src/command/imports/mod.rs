@@ -57,9 +57,10 @@ impl<'a> Imports<'a> {
         Ok(self.path.indexes.new_duplicates(&self.path.buffer))
     }
 
+    /// A dry run has no `plan`.
     pub(crate) fn import_row(
         &mut self,
-        plan: &PlanMigration,
+        plan: Option<&PlanMigration>,
         spec: &MigrationTable,
         row: &ImportedRow,
     ) -> Result<ImportResult, Misuse> {
@@ -100,7 +101,7 @@ impl<'a> Imports<'a> {
                 };
                 self.put_copy(table, key, &document, undeclared)?;
                 // Another cluster's own row is only reported, because that cluster may not be able to read it either.
-                if plan.from.is_empty() || (plan.since.is_none() && !spec.program.is_empty()) {
+                if plan.is_none_or(|it| it.from.is_empty() || (it.since.is_none() && !spec.program.is_empty())) {
                     self.require_readable(table, key, &document, until)?;
                 } else {
                     self.check_later(table, key)?;

@@ -144,7 +144,10 @@ impl<'a> MoveGroups<'_, 'a> {
         let mut after = self.source_rows(directed, &group.sources)?;
         self.remove_group(store, &group)?;
         let is_complete = add_detour(&mut group, stored, &after);
-        if let Some(row) = after.first().filter(|_| !is_complete && self.buffer.tables.catalog.has(Feature::DisplacedDetours)) {
+        if let Some(row) = after
+            .first()
+            .filter(|_| !is_complete && self.buffer.tables.catalog.has(Feature::DisplacedDetours))
+        {
             let at = RowId::new(&store.table, row.table, &row.key);
             return (self.remainders).displace(self.buffer, at, &store.table, store.version, &group.items);
         }
@@ -342,7 +345,8 @@ fn add_detour(group: &mut Group, stored: Vec<SourceRow>, after: &[SourceRow]) ->
         let detours = group.detours.iter().filter_map(|rows| row_of(rows, anchor.table));
         let detours: Vec<&[u8]> = detours.map(|row| &row.document[..]).collect();
         let (stored, after) = row_of(&stored, anchor.table).zip(row_of(after, anchor.table))?;
-        is_detour(&anchor.document, &detours, &stored.document, &after.document).then(|| has_capacity(&detours, &stored.document))
+        is_detour(&anchor.document, &detours, &stored.document, &after.document)
+            .then(|| has_capacity(&detours, &stored.document))
     }));
     let rows = group.detours.iter().flatten().chain(&stored);
     let is_added = needs.contains(&true) && rows.map(|row| row.document.len()).sum::<usize>() <= DETOURS_BYTES_MAX;

@@ -3,7 +3,7 @@
 //! A writer creates a [`WritePath`] for its [`WriteCause`], and buffers its writes in it. [`WritePath::finish`] then runs
 //! the stages, and `Machine::commit` stores the result. `stages.rs` declares the stages of each cause.
 
-mod commit;
+pub(crate) mod commit;
 mod discards;
 mod duplicates;
 mod finish;

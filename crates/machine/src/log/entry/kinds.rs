@@ -319,6 +319,7 @@ impl Body {
                 ..
             })
             | Body::StepLineage(LineageStep::ConfirmStop { .. }) => Some(Feature::JournaledTimers),
+            Body::StepLineage(LineageStep::RecordSource { .. }) => Some(Feature::SourceObservations),
             Body::StepLineage(LineageStep::RecordMembers { .. } | LineageStep::SetSource { .. }) => {
                 Some(Feature::MemberAddresses)
             }

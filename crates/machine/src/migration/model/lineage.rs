@@ -135,6 +135,11 @@ pub enum LineageStep {
     ConfirmStop { cluster: ClusterId },
     /// Records the HTTP addresses of another cluster's members. They replace those of its previous members.
     RecordMembers { cluster: ClusterId, addresses: Vec<String> },
+    /// Records how the source's application differs from the one that a migration copies.
+    RecordSource {
+        change: ChangeId,
+        changes: super::observations::SourceChanges,
+    },
     /// Replaces the addresses at which the running migrations from a cluster read.
     SetSource { cluster: ClusterId, addresses: Vec<String> },
 }
@@ -147,6 +152,7 @@ variants!(LineageStep {
     6 ConfirmStop { cluster },
     7 RecordMembers { cluster, addresses },
     8 SetSource { cluster, addresses },
+    9 RecordSource { change, changes },
 });
 
 impl LineageStep {
@@ -156,6 +162,7 @@ impl LineageStep {
             LineageStep::ConfirmStop { cluster } => format!("confirm stop {}", cluster.name()),
             LineageStep::RecordMembers { cluster, .. } => format!("members {}", cluster.name()),
             LineageStep::SetSource { cluster, .. } => format!("source {}", cluster.name()),
+            LineageStep::RecordSource { change, .. } => format!("observe {change}"),
             LineageStep::RequestRevert { change, .. } => format!("revert {change}"),
             LineageStep::Finalize { change, force: false } => format!("finalize {change}"),
             LineageStep::Finalize { change, force: true } => format!("finalize {change} force"),

@@ -7,6 +7,7 @@ pub mod journal;
 pub mod kafka_import;
 pub mod lineage;
 pub mod mapping;
+pub mod observations;
 pub mod precopy;
 pub mod replication;
 pub mod schedules;

@@ -260,6 +260,7 @@ fields!(Catalog {
     replications: [Migrations],
     origins: [Migrations],
     other_members: [Migrations],
+    observations: [Migrations],
     lineage: [Migrations],
     remainders: [Remainders],
     recorded_moves: [Changes],

@@ -97,6 +97,8 @@ pub(super) struct Staged {
     pub(super) has_queue: bool,
     /// See [`Pass::needs_rescan`].
     pub(super) needs_rescan: bool,
+    /// The number of unchanged source rows that the batch has mapped to find overlaps.
+    pub(super) compared: usize,
     /// The number of dependents that the batch has mapped again.
     pub(super) remapped: usize,
     /// The payload to send to the application. A row of a table with a command is alone in its batch.
@@ -270,6 +272,7 @@ impl Machine {
     }
 
     fn commit_staged(&mut self, pass: &mut Pass<'_>, staged: Staged, world: &mut World<'_>) -> Result<(), StateError> {
+        pass.compared += staged.compared;
         for (id, (record, stored)) in staged.records {
             let packed = record.pack(&id);
             if packed != stored {

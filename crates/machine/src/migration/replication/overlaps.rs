@@ -136,6 +136,7 @@ impl Batch<'_> {
         {
             return Ok(parts);
         }
+        self.staged.compared += sources.len();
         for (source, image) in sources.iter().filter(|(source, _)| !updated.contains(*source)) {
             let rows = attempt(self.imports.map_row(pass.table(source.0), &source.1, image, &[]))?;
             let rows = rows.into_iter().flatten();

@@ -1,6 +1,6 @@
 //! Applies a page of the source: its changes, then its scanned rows, and then deferred work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -16,6 +16,9 @@ use crate::state::machine::{Machine, World};
 use crate::state::system::{ORIGIN_TABLE, decode};
 use crate::tables::model::remainders::rows::Group;
 use crate::{Catalog, ChangeId, Decision, Feature, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
+
+/// The number of failing rows after which the net effect of all rows in a group is applied. It bounds the attempts.
+const NETTED_ROWS_MAX: usize = 16;
 
 impl Machine {
     /// Applies the source's response to `request`, up to the first row that needs an operator, or rejects the entry.
@@ -46,6 +49,7 @@ impl Machine {
             state: running.state.clone(),
             progress: running.migration.tables.clone(),
             budget: limits::MIGRATION_WORK_ROWS_MAX,
+            compared: 0,
             batches: 0,
             needs_rescan: false,
             retains_values: running.retains_values(),
@@ -74,6 +78,7 @@ impl Machine {
         if pass.needs_rescan {
             pass.state.restart(pass.origin.is_reverse);
         }
+        self.catalog_mut().observe_page(change, &pass.plan.application, page);
         self.store_pass(change, pass);
         Ok(Decision::Done { index })
     }
@@ -100,7 +105,9 @@ impl Machine {
         }
         running.note_tables(page, &mut pass.state);
         self.open_missing_stores(pass, running, page);
-        self.apply_changes(pass, page, world)?;
+        if !self.apply_changes(pass, page, world)? {
+            return Ok(());
+        }
         pass.state.cursor = Some(page.next);
         if !page.is_current || !self.list_unscanned(pass, world)? {
             return Ok(());
@@ -132,10 +139,11 @@ impl Machine {
         Ok(())
     }
 
-    /// Applies the complete source entries in a page, and stages the changes of an incomplete last one.
-    fn apply_changes(&mut self, pass: &mut Pass<'_>, page: &SourcePage, world: &mut World<'_>) -> Result<(), Fault> {
+    /// Applies the complete source entries in a page, and stages the changes of an incomplete last one. Returns `false`
+    /// if this entry has done enough work, so that the page must be read again for its remaining entries.
+    fn apply_changes(&mut self, pass: &mut Pass<'_>, page: &SourcePage, world: &mut World<'_>) -> Result<bool, Fault> {
         if pass.state.cursor == Some(page.next) {
-            return Ok(());
+            return Ok(true);
         }
         let is_complete = |entry: Index| page.partial_entry != Some(entry);
         let (complete, partial) = page
@@ -149,6 +157,9 @@ impl Machine {
         changes.retain(|change| change.index > pass.state.applied);
         let mut rest = &changes[..];
         while let Some(first) = rest.first() {
+            if pass.compared >= limits::MIGRATION_WORK_ROWS_MAX {
+                return Ok(false);
+            }
             let mut count = rest.partition_point(|change| change.index == first.index);
             if let Err(fault) = self.apply_group(pass, &rest[..count], world) {
                 // The source may have corrected the row in a later entry.
@@ -173,7 +184,7 @@ impl Machine {
             )?;
             pass.state.staged = Some((first.index, chunks + 1));
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Applies consecutive changes atomically. The rows of tables with a command follow one by one, and are not
@@ -204,20 +215,31 @@ impl Machine {
         if !pass.replays_commands {
             return Ok(false);
         }
-        let commands = changes.chunk_by(|one, next| (one.index, one.command) == (next.index, next.command));
-        let rounds = commands.map(|command| net_updates(pass, command));
-        let rounds: Vec<Vec<Update>> = rounds.filter(|round| !round.is_empty()).collect();
-        if rounds.len() < 2 {
-            return Ok(false);
+        // A later command may have corrected a row that fails, so only such a row's net effect is applied.
+        let mut netted = BTreeSet::new();
+        while netted.len() <= NETTED_ROWS_MAX {
+            let is_netted = |update: &Update| netted.contains(&(update.position, update.key.clone()));
+            let commands = changes.chunk_by(|one, next| (one.index, one.command) == (next.index, next.command));
+            let mut rounds = Vec::from_iter(commands.map(|command| net_updates(pass, command)));
+            rounds
+                .iter_mut()
+                .for_each(|round| round.retain(|update| !is_netted(update)));
+            if !netted.is_empty() {
+                rounds.push(net_updates(pass, changes).into_iter().filter(is_netted).collect());
+            }
+            rounds.retain(|round| !round.is_empty());
+            if rounds.len() < 2 {
+                break;
+            }
+            let lengths: Vec<usize> = rounds.iter().map(Vec::len).collect();
+            match self.apply_rounds(pass, &Vec::from_iter(rounds.into_iter().flatten()), &lengths, world) {
+                Ok(()) => return Ok(true),
+                Err(Fault::Stuck(position, row)) if netted.insert((position, row.key.clone())) => {}
+                Err(Fault::Stuck(..)) => break,
+                Err(Fault::Stop(stop)) => return Err(stop),
+            }
         }
-        let lengths: Vec<usize> = rounds.iter().map(Vec::len).collect();
-        let updates: Vec<Update> = rounds.into_iter().flatten().collect();
-        match self.apply_rounds(pass, &updates, &lengths, world) {
-            Ok(()) => Ok(true),
-            // A later command may have corrected the row.
-            Err(Fault::Stuck(..)) => Ok(false),
-            Err(Fault::Stop(stop)) => Err(stop),
-        }
+        Ok(false)
     }
 
     pub(super) fn discard_chunks(&mut self, state: &mut Replication, txn: &mut dyn StateTxn) -> Result<(), StateError> {

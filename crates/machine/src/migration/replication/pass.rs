@@ -23,6 +23,8 @@ pub(super) struct Pass<'p> {
     pub(super) progress: Vec<TableProgress>,
     /// The number of rows that the entry may still process in addition to those in the page.
     pub(super) budget: usize,
+    /// The number of unchanged source rows that the entry has mapped to find overlaps.
+    pub(super) compared: usize,
     /// The number of batches that the entry has applied.
     pub(super) batches: usize,
     /// Whether all tables must be scanned again after this page.

@@ -123,6 +123,7 @@ pub(crate) fn apply(catalog: &mut Catalog, at: (Index, TimeMs), step: LineageSte
             Ok(())
         }
         LineageStep::SetSource { cluster, addresses } => catalog.set_source(cluster, &addresses),
+        LineageStep::RecordSource { change, changes } => catalog.record_source_changes(change, changes),
         LineageStep::ConfirmStop { cluster } => {
             catalog.confirm_stop(cluster);
             Ok(())

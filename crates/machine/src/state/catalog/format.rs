@@ -124,6 +124,7 @@ const PARTS: &[Part] = &[
     field!(purges),
     field!(schedules),
     field!(other_members),
+    field!(observations),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

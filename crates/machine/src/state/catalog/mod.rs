@@ -112,6 +112,8 @@ pub struct Catalog {
     pub schedules: Section<BTreeMap<String, crate::migration::model::schedules::ScheduleCopy>>,
     /// The HTTP addresses that each other cluster of a migration last reported for its members.
     pub other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
+    /// What each running migration has learned about its source.
+    pub observations: Section<BTreeMap<ChangeId, crate::migration::model::observations::Observations>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

@@ -28,12 +28,6 @@ impl RowSchema {
             .map(|it| format!("{} at {:?}", it.reason, it.pointer))
     }
 
-    /// Returns whether the application's own validator decides which rows are valid, instead of this schema.
-    #[must_use]
-    pub fn is_approximate(&self) -> bool {
-        self.parsed().has_validator
-    }
-
     pub(crate) fn parsed(&self) -> &Schema {
         self.0.1.get_or_init(|| Schema::parse(self.text().as_bytes()))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::tables::moves;
-use crate::{Catalog, Decision, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused};
+use crate::{Catalog, Decision, Feature, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused};
 
 /// Returns the steps among `declared` that are not part of the layout of version `from`.
 pub(crate) fn unapplied<'s>(
@@ -73,6 +73,8 @@ pub(super) const MIGRATING: &str =
 pub(super) fn is_migrating(catalog: &Catalog, name: &str) -> bool {
     catalog.journals.get(name).is_some_and(|it| !it.readers.is_empty())
         || catalog.migrations().any(|(.., it)| it.plan.application == name)
+        // The reverse migration starts shortly after a handover.
+        || (catalog.has(Feature::FencedUpgrades) && catalog.cluster.service.successor().is_some())
 }
 
 /// Validates a plan's steps. The error includes a pointer into the manifest.

@@ -84,7 +84,10 @@ impl Machine {
             }
         }
         match (key, row) {
-            ([BY_KEY, name @ ..], Some(row)) => return self.store_timer(name, row, world),
+            ([BY_KEY, name @ ..], Some(row)) => {
+                self.store_timer(name, row, world)?;
+                return self.mark_if_postponed(name, row, world);
+            }
             ([BY_KEY, name @ ..], None) => {
                 if let Some((due, _)) = load_timer(&*world.txn, key)? {
                     self.replace(&by_time(due, name), None, world)?;

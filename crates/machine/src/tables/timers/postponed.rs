@@ -29,6 +29,22 @@ impl Machine {
         self.replace(&marker, Some(row_of(due, b"")), world)
     }
 
+    /// Marks a copied timer that its source has postponed, because the source's marker is not copied.
+    pub(super) fn mark_if_postponed(
+        &mut self,
+        owner_and_key: &[u8],
+        row: &Bytes,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        if let Some((due, document)) = parts(row).filter(|_| self.catalog.has(Feature::JournaledTimers))
+            && due > self.position.time
+            && Timer::read(&document).is_some_and(|timer| timer.at < due)
+        {
+            self.replace(&[&[POSTPONED], owner_and_key].concat(), Some(row_of(due, b"")), world)?;
+        }
+        Ok(())
+    }
+
     /// Makes one batch of postponed timers due for each application that can run them. The entry that runs this batch
     /// then makes the next batch due.
     pub(super) fn resume_postponed(&mut self, world: &mut World<'_>) -> Result<(), Stop> {

@@ -4,6 +4,7 @@
 mod events;
 mod lag;
 mod pages;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,6 +53,8 @@ struct Reader {
     next_page: Option<Fetched>,
     /// Earliest time at which a page without news is proposed, to refresh the verdict.
     verdict_due: Instant,
+    /// Earliest time at which the source's application is compared again.
+    survey_due: Instant,
     /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
     /// final.
     fence: Option<Index>,

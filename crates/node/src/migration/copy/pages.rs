@@ -43,8 +43,17 @@ impl Copier {
         let source = self.connect_source(job.migration, reader).await?;
         let fetched = match reader.next_page.take().filter(|next| next.request == request) {
             Some(prefetched) => prefetched,
-            None => self.fetch(&source, plan, request).await?,
+            None => match self.fetch(&source, plan, request).await {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    self.survey(job, &source, reader, true).await;
+                    return Err(error);
+                }
+            },
         };
+        // A forward migration starts a new journal, and scans again.
+        let has_journal = fetched.page.status != PageStatus::UnknownReader || plan.since.is_none();
+        self.survey(job, &source, reader, has_journal).await;
         let Fetched {
             request,
             requested_at,

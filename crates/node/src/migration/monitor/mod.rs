@@ -15,7 +15,6 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::ClusterReport;
 use environment::{Instant, timeout};
-use machine::migration::model::lineage::LineageStep;
 use machine::{Body, Catalog, ClusterId, Commands, Decision, PeerReport, Problem, Reads, Successors};
 use tracing::{debug, warn};
 
@@ -153,11 +152,6 @@ impl Monitor {
         let report = PeerReport::from_codes(response.applications, problems);
         let reports = &self.watch.state.cluster_reports;
         reports.exchange(cluster, report, Period::of(catalog), self.watch.now());
-        let addresses = response.addresses;
-        if response.cluster == cluster.name() && self.watch.catalog().has_new_members(cluster, &addresses) {
-            let step = LineageStep::RecordMembers { cluster, addresses };
-            self.propose(Body::StepLineage(step)).await?;
-        }
         Ok(())
     }
 

@@ -77,6 +77,27 @@ fn is_planned(catalog: &Catalog, fence: &Fence, handed_over: Index, plan: &PlanM
     })
 }
 
+/// Returns whether a step has changed an application's layout since the handover, which is possible below level 5. A
+/// migration cannot run steps, so the successor's rows would arrive in the wrong layout.
+fn has_run_step(catalog: &Catalog, name: &str, handed_over: Index) -> bool {
+    let active = catalog.active_version(name).map(|it| it.manifest.version);
+    let upgraded = active.filter(|_| catalog.last_switch_index(name) > handed_over);
+    let has_run = catalog.has_open_steps(name)
+        || upgraded.is_some_and(|version| {
+            catalog
+                .applied_steps(name, version)
+                .into_values()
+                .any(|it| it == version)
+        });
+    if has_run {
+        warn!(
+            application = name,
+            "the takeover cannot be reverted: this cluster has run a step since it handed over"
+        );
+    }
+    has_run
+}
+
 /// The other cluster's record of its takeover.
 struct Switch {
     takeover: TakeoverRecord,
@@ -126,6 +147,7 @@ async fn plan(
     };
     let mut reversals = reverse_all(&successor, catalog, fence, &switch).await?;
     reversals.retain(|reversal| !is_planned(catalog, fence, handed_over, &reversal.plan));
+    reversals.retain(|reversal| !has_run_step(catalog, &reversal.plan.application, handed_over));
     let waiting = reversals.iter().filter(|reversal| reversal.needs_transform());
     let waiting: Vec<String> = waiting.map(|reversal| reversal.plan.application.clone()).collect();
     let is_installing = !waiting.is_empty() && installer.is_pending(commands, catalog).await?;

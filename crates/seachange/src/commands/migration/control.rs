@@ -94,6 +94,11 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     let (id, cluster) = (arguments.id, &arguments.cluster);
     let admin = cluster.admin(environment)?.here();
     let details = show::fetch(&admin, id).await?;
+    let (accepted, check) = (
+        format!("migration {id} is stopped"),
+        format!("seachange migrate stop {id}"),
+    );
+    let waiter = Waiter::start(&admin, environment, accepted, check).await;
     // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
     if details.stage != Stage::Aborted {
         if details.follow && !details.from.is_empty() && !details.stage.is_final() {
@@ -104,11 +109,15 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
         }
         admin.abort(id, None).await?;
         super::gaps::report_held(&admin).await;
-        warn_if_unchecked(&admin, &details).await?;
+        warn_if_unchecked(&admin, &details)
+            .await
+            .map_err(|error| waiter.explain(error))?;
         super::request_keys::report_pause(&admin, &details).await;
     }
-    notify_source(&admin, &details, remote, environment).await?;
-    show::print(&show::fetch(&admin, id).await?, cluster)
+    notify_source(&admin, &details, remote, environment)
+        .await
+        .map_err(|error| waiter.explain(error))?;
+    show::print(&waiter.read(|| admin.migration_status(id)).await?, cluster)
 }
 
 /// Warns if a migration was stopped before it had checked the unique indexes, which it does at the end of a scan.
@@ -184,6 +193,14 @@ pub(super) async fn notify_source(
         )),
     }
     Ok(())
+}
+
+/// Returns the status of a migration after the cluster has accepted a request for it.
+pub(super) async fn status_of(admin: &Admin, id: u64, environment: &Environment) -> Result<MigrationStatus, CliError> {
+    waiter_for(admin, id, environment)
+        .await
+        .read(|| admin.migration_status(id))
+        .await
 }
 
 async fn waiter_for(admin: &Admin, id: u64, environment: &Environment) -> Waiter {

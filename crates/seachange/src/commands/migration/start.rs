@@ -1,7 +1,7 @@
 //! `seachange migrate start`: plans a migration, and waits for its initial copy.
 
 use client::Admin;
-use client::wire::{MappingSpec, MigrationEngine, MigrationPlan, MigrationTableSpec, Stage};
+use client::wire::{MappingSpec, MigrationEngine, MigrationPlan, MigrationStatus, MigrationTableSpec, Stage};
 use environment::Environment;
 use machine::DOCUMENTS;
 
@@ -11,6 +11,7 @@ use super::{StartArguments, collections, compat, control, estimate, kafka, reque
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::cli::waiter::Waiter;
 use crate::commands::apps::package::install_transform;
 
 impl StartArguments {
@@ -130,22 +131,24 @@ impl StartArguments {
         }
         if let Some(source) = source {
             source::run(source, &self, &admin, remote).await?;
-            return match admin.list_migrations().await?.migrations.last() {
-                Some(last) => show::print(&show::fetch(&admin, last.id).await?, &self.cluster),
+            let (accepted, check) = ("the rows were imported".to_owned(), "seachange migrate show".to_owned());
+            let waiter = Waiter::start(&admin, &environment, accepted, check).await;
+            return match waiter.read(|| admin.list_migrations()).await?.migrations.last() {
+                Some(last) => show::print(&waiter.read(|| admin.migration_status(last.id)).await?, &self.cluster),
                 None => Ok(()),
             };
         }
         let mut planned = Vec::new();
         if !self.app.is_empty() || !self.topics.enabled {
             let id = self.plan(&admin, mapping, &environment).await?;
-            warn_if_unverified(&admin, id).await?;
+            warn_if_unverified(&control::status_of(&admin, id, &environment).await?);
             planned.push(id);
         }
         if self.topics.enabled {
             planned.push(self.topics.plan(&admin, &self).await?);
         }
         for id in planned {
-            warn_if_addresses_ignored(&admin, id, &self.from).await?;
+            warn_if_addresses_ignored(&control::status_of(&admin, id, &environment).await?, &self.from);
             let details = control::wait_for_copy(&admin, id, &self.cluster, &environment).await?;
             show::print(&details, &self.cluster)?;
             if details.stage == Stage::Aborted {
@@ -202,8 +205,8 @@ impl StartArguments {
 }
 
 /// Warns if a migration that was already running uses none of the addresses in `--from`.
-async fn warn_if_addresses_ignored(admin: &Admin, id: u64, from: &[String]) -> anyhow::Result<()> {
-    let recorded = show::fetch(admin, id).await?.from;
+fn warn_if_addresses_ignored(planned: &MigrationStatus, from: &[String]) {
+    let (id, recorded) = (planned.id, &planned.from);
     if !from.iter().any(|one| recorded.contains(&bare_address(one))) {
         output::progress(format!(
             "warning: migration {id} still reads from {}, because changing its addresses requires level 5. Raise this \
@@ -211,16 +214,14 @@ async fn warn_if_addresses_ignored(admin: &Admin, id: u64, from: &[String]) -> a
             recorded.join(",")
         ));
     }
-    Ok(())
 }
 
 /// Warns if a migration lacks the checks that require level 3 in both clusters.
-async fn warn_if_unverified(admin: &Admin, id: u64) -> anyhow::Result<()> {
-    if show::fetch(admin, id).await?.engine != Some(MigrationEngine::Journal) {
+fn warn_if_unverified(planned: &MigrationStatus) {
+    if planned.engine != Some(MigrationEngine::Journal) {
         output::progress(
             "warning: one of the clusters is below level 3, so this migration does not verify its copy, replaces rows \
              that the target wrote, and does not run the moves of a later application version.",
         );
     }
-    Ok(())
 }

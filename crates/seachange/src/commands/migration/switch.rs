@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{ForceRequest, ServedBy, Stage, TakeoverFindingStatus, TakeoverRecord, TakeoverRequest};
+use client::wire::{
+    ForceRequest, ServedBy, Stage, TakeoverFindingStatus, TakeoverList, TakeoverRecord, TakeoverRequest,
+};
 use environment::Environment;
 
 use super::remote::{Remote, RemoteFlags};
@@ -155,7 +157,9 @@ impl SwitchArguments {
             ),
         }
         output::progress("note: restart transactional Kafka producers, and review the calls before you resume them");
-        let forced = find_takeover(admin, pending.id).await?;
+        let waiter = Waiter::local_change(admin, environment, pending.id).await;
+        let select = |all: TakeoverList| all.takeovers.into_iter().find(|it| it.id == pending.id);
+        let forced = waiter.find(|| admin.takeovers(), select).await?;
         if forced.stage == Stage::Aborted {
             super::gaps::report_held(admin).await;
             let text = "This cluster serves the copied rows and events, without the other cluster's client state.";

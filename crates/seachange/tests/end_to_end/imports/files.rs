@@ -211,3 +211,36 @@ async fn released_node_rejects_only_extended_rows() {
         &["\"x\"", "0.2.0"],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_fails_the_rows_that_the_import_fails() {
+    let (cluster, environment) = crate::binary::cluster(1).await;
+    let (line, directory) = (crate::binary::CommandLine::of(&cluster), tempfile::tempdir().unwrap());
+    line.install("ledger-1");
+    let file = directory.path().join("accounts.ndjson").display().to_string();
+    let limit = client::wire::limits::IMPORT_DRY_RUN_ROWS_MAX;
+    let rows = (0..=limit).map(|id| format!("{{\"id\":\"{id}\",\"balance\":{id}}}\n"));
+    std::fs::write(&file, rows.collect::<String>()).unwrap();
+    let table = ["--table", "accounts", "--key", "id", "--transform"];
+    line.ok(&import(&file, "ledger", &[&table[..], &["null"]].concat()));
+    let program = format!("if .document.balance == {limit} then error(\"last\") else .document end");
+    let found = line.run_json(&import(
+        &file,
+        "ledger",
+        &[&table[..], &[&program, "--dry-run"]].concat(),
+    ));
+    assert_eq!(
+        (found.code, found.json()["invalid"].as_u64()),
+        (1, Some(1)),
+        "{found:?}"
+    );
+
+    let admin = client::Admin::new(environment, client::Options::new(cluster.addresses())).unwrap();
+    let mut request = client::wire::ImportDryRunRequest::default();
+    (request.application, request.table) = ("ledger".into(), "accounts".into());
+    request.rows = vec![client::wire::ImportRow::new("a", None); limit + 1];
+    assert_eq!(
+        admin.check_import(&request).await.unwrap_err().code(),
+        client::wire::Code::TooLarge
+    );
+}

@@ -125,6 +125,7 @@ const STEPS: &[Step] = &[
             Feature::JournaledCommands,
             Feature::MapOverlaps,
             Feature::DisplacedDetours,
+            Feature::SourceObservations,
         ],
         run: |cluster| Box::pin(migrate(cluster)),
     },

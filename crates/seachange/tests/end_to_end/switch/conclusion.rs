@@ -15,7 +15,7 @@ pub(super) fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin 
     admin.unwrap().here()
 }
 
-async fn finding(cluster: &LocalCluster, environment: &Environment, code: HealthCode) -> HealthSeverity {
+pub(super) async fn finding(cluster: &LocalCluster, environment: &Environment, code: HealthCode) -> HealthSeverity {
     let admin = admin(cluster, environment);
     until_some(environment, &format!("{code:?}"), async || {
         let findings = admin.health().await.ok()?.findings;

@@ -3,6 +3,7 @@
 mod collections;
 mod conclusion;
 mod contracts;
+mod lost_source;
 mod members;
 mod open_upgrades;
 mod peers;

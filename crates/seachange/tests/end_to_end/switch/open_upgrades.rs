@@ -69,22 +69,16 @@ async fn revert_proceeds_with_upgrade_open_in_both() {
 async fn values_of_a_conversion_need_acceptance() {
     let ((blue, _), (green, _)) = (cluster(1).await, cluster(1).await);
     let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
-    for name in ["books", "films"] {
-        at_blue.ok(&["collection", "rules", name, "{}"]);
-        at_blue.ok(&["collection", "put", name, "a", r#"{"author": "Ada", "shelf": 7}"#]);
-    }
-    at_green.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
-    at_blue.ok(&["collection", "convert", "books", "--up", "{author}", "--down", "."]);
+    at_blue.ok(&["collection", "rules", "books", "{}"]);
+    at_blue.ok(&["collection", "put", "books", "a", r#"{"author": "Ada", "shelf": 7}"#]);
+    let started = at_green.json(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
+    at_green.ok(&["migrate", "pause", &started["id"].to_string()]);
     at_blue.ok(&[
-        "collection",
-        "convert",
-        "films",
-        "--up",
-        ". + {n: 1}",
-        "--down",
-        "del(.n)",
+        "migrate",
+        "forget",
+        at_green.json(&["status"])["cluster"].as_str().unwrap(),
     ]);
-    let loss = "documents.books:previous";
-    assert_mentions(&at_green.fails(1, &["migrate", "switch", "--from", from]), &[loss]);
-    at_green.ok(&["migrate", "switch", "--from", from, "--exclude", loss]);
+    at_blue.ok(&["collection", "convert", "books", "--up", "{author}", "--down", "."]);
+    let refusal = at_green.fails(1, &["migrate", "switch", "--from", from, "--dry-run"]);
+    assert_mentions(&refusal, &["conversion of a collection"]);
 }

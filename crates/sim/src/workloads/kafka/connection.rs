@@ -25,7 +25,7 @@ pub(in crate::workloads) struct Connection {
 impl Connection {
     /// Connects to a random broker.
     pub async fn to_any(context: &Context) -> anyhow::Result<Connection> {
-        let mut address: SocketAddr = context.pick(&context.target.addresses).parse()?;
+        let mut address: SocketAddr = context.pick(context.bootstrap_addresses()).parse()?;
         address.set_port(KAFKA_PORT);
         Connection::open(context, &address.to_string()).await
     }

@@ -19,7 +19,7 @@ use self::connection::{Connection, accept};
 use self::consumer::Consumer;
 use self::model::Model;
 use self::producer::Producer;
-pub(super) use self::transactions::run_through_recoveries;
+pub(super) use self::transactions::{run_through_losses, run_through_recoveries};
 use super::context::Context;
 use crate::oracles::watch::Finding;
 

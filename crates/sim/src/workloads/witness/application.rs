@@ -1,11 +1,11 @@
 //! The witness application. Each `write` leaves two rows, an index entry, an event, a timer and a call with its id.
 //!
-//! Version 2 drops a field with a new shape, version 3 moves a table, and version 4 adds an index.
+//! Version 2 drops a field with a new shape or a step, version 3 moves a table, and version 4 adds an index.
 
 use client::wire::AppManifest;
 use host::NativeApplication;
 use machine::{TIMERS, Version};
-use sdk::{Call, CallResult, Command, Context, Migration, Query, Refusal, Reply};
+use sdk::{Call, CallResult, Command, Context, Group, Migration, Query, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,6 +14,16 @@ pub(super) const EVENTS: &str = "witness.events";
 pub(super) const VERSION_MAX: u32 = 4;
 /// The status that version 1 writes, and that no later version can represent.
 pub(super) const STATUS: &str = "fraud";
+/// The status with which version 1 reads a row that has none.
+const DEFAULT_STATUS: &str = "unpaid";
+
+/// The way in which version 2 drops the status.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) enum Engine {
+    #[default]
+    Shape,
+    Step,
+}
 
 /// The identity of a command.
 pub(super) type Id = u64;
@@ -74,11 +84,14 @@ pub(in crate::workloads) fn versions() -> impl Iterator<Item = NativeApplication
     (1..=VERSION_MAX).map(|version| NativeApplication::new(APPLICATION, Version(version), Witness { version }))
 }
 
-pub(super) fn manifest(version: u32) -> anyhow::Result<AppManifest> {
-    let shape = if version == 1 {
-        ""
-    } else {
-        ", shape = 2, converts = [1]"
+pub(super) fn manifest(version: u32, engine: Engine) -> anyhow::Result<AppManifest> {
+    let (shape, steps) = match engine {
+        _ if version == 1 => ("", ""),
+        Engine::Shape => (", shape = 2, converts = [1]", ""),
+        Engine::Step => (
+            "",
+            "steps = [{ name = 'drop', from = { orders = 'key' }, to = { orders = 'key' } }]",
+        ),
     };
     let index = if version == 4 {
         ", indexes = [{ name = 'number', fields = ['number'] }]"
@@ -106,6 +119,7 @@ pub(super) fn manifest(version: u32) -> anyhow::Result<AppManifest> {
             {{ name = '{lines}', indexes = [{{ name = 'id', fields = ['id'] }}] }},
             {{ name = 'counts' }}, {{ name = 'imported' }},
         ]
+        {steps}
         {moves}"
     ))?)
 }
@@ -165,6 +179,14 @@ fn increment(context: &mut Context<'_>, name: &str) -> Result<u64, Refusal> {
     Ok(count)
 }
 
+fn replace_status(group: &mut Group<'_>, status: Option<&str>) -> Result<(), Refusal> {
+    let (id, status) = (group.id(), status.map(str::to_owned));
+    match group.row::<Order>("orders")? {
+        Some(order) => group.put("orders", &id, &Order { status, ..order }),
+        None => Ok(()),
+    }
+}
+
 impl sdk::Application for Witness {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         match command.name {
@@ -188,6 +210,11 @@ impl sdk::Application for Witness {
 
     /// Returns the effects of the ids below the payload.
     fn query(&self, context: &mut Context<'_>, query: Query<'_>) -> Result<Reply, Refusal> {
+        match query.name {
+            "drop/up" => return Group::convert(context, query, |group| replace_status(group, None)),
+            "drop/down" => return Group::convert(context, query, |group| replace_status(group, Some(DEFAULT_STATUS))),
+            _ => {}
+        }
         let effects = (0..query.json::<Id>()?).map(|id| self.effects(context, id));
         Reply::json(&Snapshot {
             version: self.version,
@@ -196,7 +223,7 @@ impl sdk::Application for Witness {
     }
 
     fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
-        let status = (row.to == 1).then(|| "unpaid".to_owned());
+        let status = (row.to == 1).then(|| DEFAULT_STATUS.to_owned());
         sdk::to_json(&Order { status, ..row.json()? })
     }
 }

@@ -43,6 +43,8 @@ pub(super) struct Model {
     pub purges: usize,
     /// The HTTP request of each command.
     pub sent: Vec<(Id, client::HttpRequest)>,
+    /// Whether a cluster serves with Kafka records or offsets that it has reported as incomplete, or has never copied.
+    pub may_split_transactions: bool,
     /// For each reported loss, the first command that it cannot affect.
     reported: BTreeMap<Loss, Id>,
 }

@@ -1,16 +1,20 @@
 //! The procedures that follow the loss, the recovery or the restore of a cluster.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use client::wire::{Code, ConfirmedReopenRequest, ServedBy, Stage, TOPICS_APPLICATION, TakeoverDryRun};
 use client::{Admin, HttpRequest};
+use futures::future::select;
 use serde_json::{Value, json};
 
 use super::Witness;
 use super::application::{APPLICATION, EVENTS};
 use super::audit::Loss;
+use crate::oracles::watch::Finding;
 use crate::workloads::context::stop_migrations;
+use crate::workloads::kafka::run_through_losses;
 
 impl Witness<'_> {
     /// Makes the remaining cluster serve, which must always be possible.
@@ -20,18 +24,40 @@ impl Witness<'_> {
         // The pages that were in flight must arrive first, because they change the findings.
         self.context.environment.sleep(Duration::from_secs(2)).await;
         self.model.lock().report(Loss::Values);
+        let migrations = self.context.retry(|| admin.list_migrations()).await.migrations;
+        let has_topics = (migrations.iter()).any(|it| it.application == TOPICS_APPLICATION && !it.stage.is_final());
+        self.model.lock().may_split_transactions |= !has_topics;
         self.context.retry(|| self.take_next_step(admin)).await;
         self.clusters.open_second();
+        if side == 1 {
+            self.context.redirect_to_successor();
+        }
         self.resume().await;
         self.repeat_latest().await;
         Ok(())
+    }
+
+    /// Checks that Kafka transactions stay whole, until an operation reports that they may not.
+    pub(super) async fn check_transactions(&self) -> Result<(), Finding> {
+        let excused = async {
+            while !self.model.lock().may_split_transactions {
+                self.context.pause().await;
+            }
+            Ok(())
+        };
+        let checked = run_through_losses(self.context);
+        let result = select(pin!(checked), pin!(excused)).await.factor_first().0;
+        result.or_else(|finding| self.model.lock().may_split_transactions.then_some(()).ok_or(finding))
     }
 
     /// Succeeds once the cluster serves.
     async fn take_next_step(&self, admin: &Admin) -> anyhow::Result<()> {
         let (handover, takeovers) = (admin.handover().await?, admin.takeovers().await?.takeovers);
         let migrations = admin.list_migrations().await?.migrations;
-        let running = migrations.iter().find(|it| !it.stage.is_final() && !it.from.is_empty());
+        let running = migrations
+            .iter()
+            .filter(|it| !it.stage.is_final() && !it.from.is_empty());
+        let sources = std::collections::BTreeSet::from_iter(running.map(|it| &it.cluster));
         if let Some(takeover) = takeovers.iter().find(|it| it.stage == Stage::Ready) {
             let accept = self.accept_losses(admin, &takeover.cluster).await?;
             let path = format!("/v1/takeovers/{}/force", takeover.id);
@@ -48,8 +74,11 @@ impl Witness<'_> {
                 .reopen_confirmed(&ConfirmedReopenRequest::destroyed(awaited))
                 .await?;
             self.context.record_outcome("reopening");
-        } else if let Some(migration) = running {
-            self.accept_losses(admin, &migration.cluster).await?;
+        } else if !sources.is_empty() {
+            // A restore gives the source another id.
+            for source in sources {
+                self.accept_losses(admin, source).await?;
+            }
             for name in [APPLICATION, TOPICS_APPLICATION] {
                 stop_migrations(admin, name).await?;
             }
@@ -70,6 +99,7 @@ impl Witness<'_> {
         tracing::info!("gaps: {findings:?}");
         let mut model = self.model.lock();
         for finding in &findings {
+            model.may_split_transactions |= ["topics:records", "client-state"].contains(&finding.name.as_str());
             match finding.name.strip_prefix(APPLICATION) {
                 _ if finding.name == EVENTS => model.report(Loss::Events),
                 Some("" | ":rows") => model.report(Loss::Rows),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use server::samples::receiver::{self, Request};
 
 pub(super) use self::application::versions;
-use self::application::{APPLICATION, Id};
+use self::application::{APPLICATION, Engine, Id};
 use self::audit::Model;
 use self::clusters::Clusters;
 pub use self::operations::Operation;
@@ -30,11 +30,22 @@ use crate::world::Host;
 pub const HOST: Host = Host(84);
 const PORT: u16 = 8080;
 
+/// The Kafka clients that run beside the witness application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Topics {
+    None,
+    /// Producers, consumers and transactions, which tolerate no lost writes.
+    Lossless,
+    /// Transactions, which may be lost, but only whole.
+    Lossy,
+}
+
 /// The state that the clients, the operator and the audit share.
 struct Witness<'c> {
     context: &'c Context,
     clusters: Clusters<'c>,
     model: Mutex<Model>,
+    engine: Engine,
 }
 
 /// Returns the endpoints of a node.
@@ -45,24 +56,26 @@ pub fn endpoints(environment: &Environment) -> node::calls::Endpoints {
     server::calls::parse(&file, Path::new("/"), environment).expect("the endpoints are valid")
 }
 
-/// Runs the workload. The Kafka workload runs beside it if `has_topics` is set, and tolerates no lost writes.
-pub(super) async fn run(context: &Context, has_topics: bool) -> Result<(), Finding> {
+pub(super) async fn run(context: &Context, topics: Topics) -> Result<(), Finding> {
     let witness = Witness {
         context,
-        clusters: Clusters::new(context, has_topics)?,
+        clusters: Clusters::new(context, topics != Topics::None)?,
+        engine: context.pick(&[Engine::Shape, Engine::Shape, Engine::Step]),
         model: Mutex::default(),
     };
     listen(&context.environment).await?;
+    let version = context.pick(&[1, 1, 1, 1, 2, 3]);
     for side in 0..2 {
-        witness.install(side, 1).await;
+        witness.install(side, version).await;
     }
     context.complete();
     let clients = try_join(witness.send_over_http(), witness.send_over_kafka());
     let topics = async {
-        if has_topics {
-            super::kafka::run(context).await?;
+        match topics {
+            Topics::None => Ok(()),
+            Topics::Lossless => super::kafka::run(context).await,
+            Topics::Lossy => witness.check_transactions().await,
         }
-        Ok(())
     };
     try_join4(clients, witness.operate(), witness.audit_repeatedly(), topics).await?;
     witness.conclude().await

@@ -33,7 +33,7 @@ impl Witness<'_> {
     }
 
     async fn plan(&self, side: Side, version: u32, options: &PlanOptions) -> anyhow::Result<()> {
-        let package = Package::new(manifest(version)?, PackagedCode::Native);
+        let package = Package::new(manifest(version, self.engine)?, PackagedCode::Native);
         package.plan(&self.clusters.sides[side], options).await.map(drop)
     }
 

@@ -185,3 +185,29 @@ mod tests {
         }
     }
 }
+
+/// The body of `POST /v1/imports/dry-run`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ImportDryRunRequest {
+    /// The application's name.
+    pub application: String,
+    /// The name of the target table.
+    pub table: String,
+    /// The jq program that transforms each row. It requires the application `transform`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<String>,
+    /// At most 100 rows.
+    pub rows: Vec<ImportRow>,
+}
+
+/// The response to `POST /v1/imports/dry-run`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ImportDryRun {
+    /// For each row of the request, the reason why an import would reject it, or `null`.
+    pub errors: Vec<Option<String>>,
+}

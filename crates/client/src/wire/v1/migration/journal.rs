@@ -26,7 +26,7 @@ pub struct JournalList {
     /// The applications whose timers and calls are held until an operator resumes or cancels them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_applications: Vec<String>,
-    /// One page of the count of values that only a revert of an application's open upgrade or conversions would restore.
+    /// One page of the count of values that only a revert of an application's open upgrade would restore.
     /// Present only if the request has `previous`, which release 0.4.0 and earlier ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_values: Option<FinalizePreview>,

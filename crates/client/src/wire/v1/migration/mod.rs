@@ -19,7 +19,7 @@ pub use details::{
     MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts, MigrationVerdict,
     MigrationVerdictState, ResynchronizeRequest,
 };
-pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportRow};
+pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportDryRun, ImportDryRunRequest, ImportRow};
 pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, RetainedTable};
 pub use kafka::{KafkaMigrationReport, KafkaMigrationRequest, KafkaMigrationState, KafkaSwitchRequest};
 pub use lineage::{

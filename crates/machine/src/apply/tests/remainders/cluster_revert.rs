@@ -462,3 +462,26 @@ fn level_4_merges_net_changes() {
         assert_eq!(rows["a"], old("held", 1, 7));
     }
 }
+
+#[test]
+fn rows_that_arrive_after_an_upgrade_are_recorded() {
+    for is_late in [false, true] {
+        let mut clusters = switched(&first(), &first());
+        clusters.serving.put("orders", "a", old("held", 1, 7));
+        if !is_late {
+            clusters.catch_up();
+        }
+        clusters.serving.upgrade(&reshaped());
+        let switch = clusters.serving.catalog().last_switch_index("notes");
+        clusters.following.upgrade(&reshaped());
+        clusters.serving.put("orders", "b", new("open", 1, "JPY"));
+        clusters.catch_up();
+        let catalog = clusters.following.catalog();
+        let (migration, ..) = catalog.migrations().next().unwrap();
+        let upgrade = catalog.applications["notes"].reversible.unwrap();
+        assert_eq!(
+            catalog.has_copied_only_later_rows(migration, upgrade, switch),
+            Some(!is_late)
+        );
+    }
+}

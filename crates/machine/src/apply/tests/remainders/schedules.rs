@@ -185,3 +185,19 @@ fn stop_holds_timers_and_awaits_confirmation() {
     assert!(!catalog.cluster.calls.is_paused);
     assert!(catalog.awaits_stop_confirmation(clusters.serving.catalog().cluster.id));
 }
+
+#[test]
+fn copy_of_a_postponed_timer_runs() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    let held = crate::migration::model::schedules::ScheduleCopy::Held {
+        calls_before: 0,
+        has_calls: false,
+        cancelled_up_to: None,
+    };
+    (clusters.serving.run.machine.catalog_mut().schedules).insert("notes".into(), held);
+    assert_eq!(fired(&mut clusters.serving, 60_000), [""; 0]);
+    clusters.catch_up();
+    clusters.stop();
+    resolve(&mut clusters.following, TimerAction::ResumeHeld);
+    assert_eq!(fired(&mut clusters.following, 61_000), ["cancelled", "kept"]);
+}

@@ -26,6 +26,8 @@ pub(in crate::migration::takeover) struct Inventory {
     pub contracts: super::contracts::Details,
     pub uncopied_keys: u64,
     pub upgrades: Vec<super::OpenUpgrade>,
+    /// Whether a collection has an open conversion. It is checked only before the fence.
+    pub has_conversion: bool,
     /// Whether the source holds its clients' requests, so that the takeover cannot wait for anything.
     pub is_fenced: bool,
 }
@@ -75,6 +77,7 @@ impl Inventory {
             empty_tables: BTreeSet::new(),
             uncopied_keys: 0,
             upgrades: Vec::new(),
+            has_conversion: false,
             is_fenced: false,
             contracts: super::contracts::Details::default(),
         })

@@ -112,7 +112,8 @@ impl<'a> Assessment<'a> {
     pub async fn inventory(self, source: &Admin, known: &[OpenUpgrade]) -> Result<Inventory, Error> {
         let mut migrations = self.catalog.migrations_from(self.plan.cluster);
         let is_verified = migrations.any(|(id, ..)| self.catalog.replications.contains_key(&id));
-        let inventory = Inventory::fetch(source, is_verified).await?;
+        let mut inventory = Inventory::fetch(source, is_verified).await?;
+        inventory.has_conversion = open_upgrades::has_conversion(self, source).await?;
         self.with_details(inventory, source, known).await
     }
 

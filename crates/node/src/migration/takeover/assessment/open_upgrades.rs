@@ -1,25 +1,21 @@
-//! Detects the open upgrades and conversions of the source whose values a takeover would lose.
+//! Detects the open upgrades of the source whose values a takeover would lose.
 //!
 //! A migration delivers each row as the active version reads it, so the values that only a revert would restore stay behind.
 //!
 //! Of the automatic reverts, only the deadline matters. Commands trigger the others, and a fenced cluster runs none.
 
-use client::wire::{ApplicationInfo, ChangeRecord, RetainedTable, Stage, TableSpec};
+use client::wire::{ApplicationInfo, ChangeRecord, Code, RetainedTable, Stage, TableSpec};
 use client::{Admin, Error};
-use machine::Version;
 use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::{ChangeId, DOCUMENTS, Index, Version};
 
 use super::previous_values::{Count, Progress};
 use super::{Assessment, Inventory};
 
-/// An upgrade of the source that has switched and can still be reverted, or the conversions of its collections.
+/// An upgrade of the source that has switched and can still be reverted.
 #[derive(Clone)]
 pub(in crate::migration::takeover) struct OpenUpgrade {
-    application: String,
-    /// The active version. Each event of a conversion changes it.
-    version: Option<u32>,
-    /// The upgrade, or `None` for the collections.
-    change: Option<ChangeRecord>,
+    change: ChangeRecord,
     count: Count,
 }
 
@@ -34,67 +30,75 @@ pub(super) async fn fetch(
     for application in &inventory.applications {
         let name = &application.name;
         let is_followed = assessment.following().any(|(_, it)| it.plan.application == *name);
-        // An open change of the collections, unlike a conversion, is a `pending_change`.
-        if is_followed && application.reversible.is_some() != assessment.catalog.is_builtin_documents(name) {
-            reads.push(fetch_one(source, application, known));
+        // Every open change of the collections is a `pending_change`.
+        if let Some(id) = application.reversible
+            && is_followed
+            && !assessment.catalog.is_builtin_documents(name)
+        {
+            reads.push(fetch_one(source, id, known));
         }
     }
     let upgrades = futures::future::try_join_all(reads).await?;
     Ok(upgrades.into_iter().flatten().collect())
 }
 
-async fn fetch_one(
-    source: &Admin,
-    application: &ApplicationInfo,
-    known: &[OpenUpgrade],
-) -> Result<Option<OpenUpgrade>, Error> {
-    let change = match application.reversible {
-        Some(id) => Some(source.change(id).await?),
-        None => None,
-    };
-    match change.as_ref().map(|it| (it.id, it.stage)) {
-        Some((_, Stage::Finalized)) => return Ok(None),
-        Some((_, Stage::Switched)) | None => {}
+async fn fetch_one(source: &Admin, id: u64, known: &[OpenUpgrade]) -> Result<Option<OpenUpgrade>, Error> {
+    let change = source.change(id).await?;
+    if change.stage == Stage::Finalized {
+        return Ok(None);
+    }
+    if change.stage != Stage::Switched {
         // The response is stale, or a revert has outdated the inventory.
-        Some((id, _)) => {
-            let reason = format!("the stage of change {id} at the source has changed during the check: try again");
-            return Err(Error::Unavailable(reason));
-        }
+        let reason = format!("the stage of change {id} at the source has changed during the check: try again");
+        return Err(Error::Unavailable(reason));
     }
-    let mut upgrade = OpenUpgrade {
-        application: application.name.clone(),
-        version: application.in_force,
-        change,
-        count: Count::new(),
+    let counted = known.iter().find(|it| (it.change.id, it.change.to) == (id, change.to));
+    let mut count = counted.map_or_else(Count::new, |it| it.count.clone());
+    count.advance(source, &change).await?;
+    Ok(Some(OpenUpgrade { change, count }))
+}
+
+/// Returns whether the source converts a migrated collection. It can start that only while no migration reads its journal.
+pub(super) async fn has_conversion(assessment: Assessment<'_>, source: &Admin) -> Result<bool, Error> {
+    let mut names = assessment.following().map(|(_, it)| &it.plan.application);
+    let Some(name) = names.find(|name| assessment.catalog.is_builtin_documents(name)) else {
+        return Ok(false);
     };
-    if let Some(counted) = known.iter().find(|it| it.identity() == upgrade.identity()) {
-        upgrade.count.clone_from(&counted.count);
+    match source.internal_commands(name).await {
+        Err(error) if matches!(error.code(), Code::NotFound | Code::UnknownApplication) => Ok(false),
+        declared => Ok(declared?.has_open_steps),
     }
-    upgrade.count.advance(source, application).await?;
-    Ok(Some(upgrade))
 }
 
 pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
     let (catalog, mut findings) = (assessment.catalog, Vec::new());
+    if source.has_conversion {
+        let message = "a conversion of a collection is open at the source, and the destination would lack the values \
+                       that it retains. Finalize or revert it there first (seachange collection convert)";
+        let name = format!("{DOCUMENTS}:previous");
+        findings.push(Finding::new(
+            "previous_values",
+            FindingStatus::Loss,
+            name,
+            message.to_owned(),
+        ));
+    }
     for upgrade in &source.upgrades {
-        let name = &upgrade.application;
-        let Some(application) = source.applications.iter().find(|it| it.name == *name) else {
+        let (name, from) = (&upgrade.change.application, upgrade.change.from.map(Version));
+        let own = catalog.active_version(name).map(|own| own.manifest.version);
+        // An earlier version has the previous version's values in its rows. `earlier_version` covers that case.
+        let application = source.applications.iter().find(|it| it.name == *name);
+        let Some(application) = application.filter(|_| own > from) else {
             continue;
         };
-        if let Some(change) = &upgrade.change {
-            let from = change.from.map(Version);
-            // An earlier version has the previous version's values in its rows. `earlier_version` covers that case.
-            if catalog.active_version(name).map(|own| own.manifest.version) <= from {
-                continue;
-            }
-            findings.extend(deadline(upgrade, change, application));
-            // A cluster that has served before, and has the same upgrade open, retains the values itself.
-            let reversible = catalog.applications.get(name).and_then(|it| it.reversible);
-            if assessment.is_revert() && reversible.and_then(|id| catalog.upgrade(id)?.from) == from {
-                continue;
-            }
+        findings.extend(deadline(upgrade, application));
+        let mut losses = upgrade.losses(application, &source.retained_tables);
+        match has_own_values(assessment, &upgrade.change) {
+            Some(true) => continue,
+            Some(false) => {}
+            None => losses.iter_mut().for_each(|it| it.status = FindingStatus::Warning),
         }
-        findings.extend(upgrade.losses(application, &source.retained_tables));
+        findings.extend(losses);
         findings.extend(
             upgrade
                 .pending_count(source.is_fenced)
@@ -102,6 +106,28 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         );
     }
     findings
+}
+
+/// Returns whether this cluster retains the values of an upgrade itself, or `None` if its level does not record that. It
+/// does if it has the same upgrade open, and had received every write of the previous version before its own switch.
+fn has_own_values(assessment: Assessment<'_>, change: &ChangeRecord) -> Option<bool> {
+    let (catalog, name) = (assessment.catalog, &change.application);
+    let own = catalog.applications.get(name).and_then(|it| it.reversible);
+    let is_same = |id: &ChangeId| {
+        catalog
+            .upgrade(*id)
+            .is_some_and(|it| it.from == change.from.map(Version))
+    };
+    let Some((own, switch)) = own
+        .filter(|id| assessment.is_revert() && is_same(id))
+        .zip(change.switch_index)
+    else {
+        return Some(false);
+    };
+    let mut migrations = assessment.following().filter(|(_, it)| it.plan.application == *name);
+    migrations.try_fold(true, |all, (id, _)| {
+        Some(catalog.has_copied_only_later_rows(id, own, Index(switch))? && all)
+    })
 }
 
 fn tables_of(application: &ApplicationInfo, version: Option<u32>) -> &[TableSpec] {
@@ -125,7 +151,8 @@ fn converted<'a>(change: &ChangeRecord, application: &'a ApplicationInfo) -> Vec
 }
 
 /// Reports a deadline that can change the source's layout while its rows are copied in either direction.
-fn deadline(upgrade: &OpenUpgrade, change: &ChangeRecord, application: &ApplicationInfo) -> Option<Finding> {
+fn deadline(upgrade: &OpenUpgrade, application: &ApplicationInfo) -> Option<Finding> {
+    let change = &upgrade.change;
     let (name, id) = (&application.name, change.id);
     let (old, new) = (
         tables_of(application, change.from),
@@ -145,13 +172,9 @@ fn deadline(upgrade: &OpenUpgrade, change: &ChangeRecord, application: &Applicat
 }
 
 impl OpenUpgrade {
-    fn identity(&self) -> (&str, Option<u32>, Option<u64>) {
-        (&self.application, self.version, self.change.as_ref().map(|it| it.id))
-    }
-
     /// Reports a count that has not ended. The takeover waits for it before the fence.
     fn pending_count(&self, is_fenced: bool) -> Option<Finding> {
-        let name = &self.application;
+        let name = &self.change.application;
         let (status, message) = if is_fenced {
             let message = format!("the layout of {name} has changed at the source during the cutover: try again");
             (FindingStatus::Blocked, message)
@@ -172,13 +195,9 @@ impl OpenUpgrade {
                 let mut finding = self.loss(table, "retains values");
                 finding.count = count.is_complete.then_some(count.dropped);
                 findings.push(finding);
-            } else if !count.is_complete && self.count.progress == Progress::Complete {
-                findings.push(self.loss(table, "may retain values"));
             }
         }
-        let Some(change) = &self.change else {
-            return findings;
-        };
+        let change = &self.change;
         let uncounted = match self.count.progress {
             Progress::Unavailable => Some(FindingStatus::Loss),
             // The revert of such an upgrade does not promise to restore them.
@@ -192,7 +211,7 @@ impl OpenUpgrade {
             }));
         }
         for old in tables_of(application, change.from) {
-            if (retained.iter()).any(|it| it.application == self.application && it.table == old.name) {
+            if (retained.iter()).any(|it| it.application == change.application && it.table == old.name) {
                 findings.push(self.loss(&old.name, "retains rows"));
             }
         }
@@ -200,18 +219,16 @@ impl OpenUpgrade {
     }
 
     fn loss(&self, table: &str, problem: &str) -> Finding {
-        let name = &self.application;
-        let message = match self.change.as_ref().map(|it| (it.id, it.from.unwrap_or_default())) {
-            Some((id, from)) => format!(
-                "change {id} of {name} is open at the source, and {problem} that only version {from} can \
-                 represent in table {table}, which the destination would lack. Finalize or revert the change there \
-                 first (seachange change finalize {id} --dry-run counts the values)"
-            ),
-            None => format!(
-                "the conversion of collection {table} is open at the source, and {problem} that the destination would \
-                 lack. Finalize or revert it there first (seachange collection convert {table} counts the values)"
-            ),
-        };
+        let (name, id, from) = (
+            &self.change.application,
+            self.change.id,
+            self.change.from.unwrap_or_default(),
+        );
+        let message = format!(
+            "change {id} of {name} is open at the source, and {problem} that only version {from} can represent in \
+             table {table}, which the destination would lack. Finalize or revert the change there first (seachange \
+             change finalize {id} --dry-run counts the values)"
+        );
         Finding::new(
             "previous_values",
             FindingStatus::Loss,
@@ -254,7 +271,7 @@ mod tests {
 
     async fn upgraded(tables: &'static str) -> (OpenUpgrade, ApplicationInfo) {
         let (source, shop) = released("switched", tables).await;
-        (fetch_one(&source, &shop, &[]).await.unwrap().unwrap(), shop)
+        (fetch_one(&source, 7, &[]).await.unwrap().unwrap(), shop)
     }
 
     fn counted(dropped: u64, is_complete: bool, progress: Progress) -> Count {
@@ -306,31 +323,27 @@ mod tests {
     async fn deadline_blocks_only_another_layout() {
         let extended = r#"[{"name":"users"},{"name":"visits"}]"#;
         for (tables, is_blocked) in [(UNCHANGED, false), (RESHAPED, true), (extended, true)] {
-            let (upgrade, shop) = upgraded(tables).await;
-            let mut change = upgrade.change.clone().unwrap();
-            assert_eq!(deadline(&upgrade, &change, &shop), None);
-            change.confirm_by_ms = Some(1);
-            assert_eq!(deadline(&upgrade, &change, &shop).is_some(), is_blocked);
+            let (mut upgrade, shop) = upgraded(tables).await;
+            assert_eq!(deadline(&upgrade, &shop), None);
+            upgrade.change.confirm_by_ms = Some(1);
+            assert_eq!(deadline(&upgrade, &shop).is_some(), is_blocked);
         }
     }
 
     #[tokio::test]
     async fn count_is_reused_for_one_version() {
-        let ((source, shop), mut known) = (released("switched", RESHAPED).await, [upgraded(RESHAPED).await.0]);
+        let ((source, _), mut known) = (released("switched", RESHAPED).await, [upgraded(RESHAPED).await.0]);
         known[0].count = counted(0, true, Progress::Complete);
         for (version, tables) in [(2, 1), (3, 0)] {
-            known[0].version = Some(version);
-            let upgrade = fetch_one(&source, &shop, &known).await.unwrap().unwrap();
+            known[0].change.to = version;
+            let upgrade = fetch_one(&source, 7, &known).await.unwrap().unwrap();
             assert_eq!(upgrade.count.tables.len(), tables);
         }
     }
 
     #[tokio::test]
     async fn concurrent_revert_repeats_the_check() {
-        let (source, shop) = released("reverted", RESHAPED).await;
-        assert!(matches!(
-            fetch_one(&source, &shop, &[]).await,
-            Err(Error::Unavailable(_))
-        ));
+        let (source, _) = released("reverted", RESHAPED).await;
+        assert!(matches!(fetch_one(&source, 7, &[]).await, Err(Error::Unavailable(_))));
     }
 }

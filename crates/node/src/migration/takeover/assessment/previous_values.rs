@@ -1,11 +1,11 @@
-//! Counts, at the source, the values that only a revert of an open upgrade or conversion would restore.
+//! Counts, at the source, the values that only a revert of an open upgrade would restore.
 //!
 //! The active version cannot write such values. A count therefore stays an upper bound while that version is active, and
 //! each check of a takeover continues the count of the one before.
 
 use std::collections::BTreeMap;
 
-use client::wire::{ApplicationInfo, Code, DroppedValues, FinalizePreview, FinalizePreviewRequest};
+use client::wire::{ChangeRecord, Code, DroppedValues, FinalizePreview, FinalizePreviewRequest};
 use client::{Admin, Error};
 
 /// The progress of a count.
@@ -36,17 +36,16 @@ impl Count {
     }
 
     /// Continues the count until it is complete, or a page ends within a table.
-    pub async fn advance(&mut self, source: &Admin, application: &ApplicationInfo) -> Result<(), Error> {
+    pub async fn advance(&mut self, source: &Admin, change: &ChangeRecord) -> Result<(), Error> {
         while let Progress::At(cursor) = &self.progress {
-            let page = match source.previous_values(&application.name, cursor).await {
+            let page = match source.previous_values(&change.application, cursor).await {
                 // Release 0.2.0 does not have the route.
                 Err(error) if error.code() == Code::NotFound => None,
                 page => page?,
             };
-            let page = match (page, application.reversible) {
-                (Some(page), _) => Ok(page),
-                (None, Some(id)) => released_page(source, id, cursor).await?,
-                (None, None) => return self.read_released_conversions(source, application).await,
+            let page = match page {
+                Some(page) => Ok(page),
+                None => released_page(source, change.id, cursor).await?,
             };
             let is_within_table = match page {
                 Ok(page) => self.add(page),
@@ -72,24 +71,6 @@ impl Count {
             self.tables.entry(found.table.clone()).or_default().merge(found);
         }
         is_within_table
-    }
-
-    /// Reads the first page of each open conversion, which is all that release 0.4.0 reports.
-    async fn read_released_conversions(&mut self, source: &Admin, application: &ApplicationInfo) -> Result<(), Error> {
-        let has_conversions = match source.internal_commands(&application.name).await {
-            Err(error) if error.code() == Code::NotFound => false,
-            found => found?.has_open_steps,
-        };
-        let versions = application.versions.iter();
-        let active = versions.filter(|it| has_conversions && Some(it.manifest.version) == application.in_force);
-        for table in active.flat_map(|it| &it.manifest.tables) {
-            match source.conversion_discards(&table.name).await {
-                Err(error) if error.code() == Code::NotFound => {}
-                found => self.tables.extend(found?.map(|it| (table.name.clone(), it))),
-            }
-        }
-        self.progress = Progress::Complete;
-        Ok(())
     }
 }
 
@@ -122,7 +103,9 @@ mod tests {
             )
         };
         let respond = move |path: &str| match path.rsplit('=').next() {
-            _ if path == "/v1/apps/shop" => r#"{"name":"shop","reversible":7,"versions":[],"history":[]}"#.to_owned(),
+            _ if path == "/v1/changes/7" => r#"{"id":7,"application":"shop","to":2,"stage":"switched","finalize":false,
+                "readiness":[],"blockers":[],"history":[]}"#
+                .to_owned(),
             Some("") => page("users", 0, false, r#""next":"1-aa","next_table":"2-","#),
             Some("1-aa") => page("users", dropped, true, r#""next":"2-","next_table":"2-","#),
             _ => page("visits", 0, true, ""),
@@ -134,10 +117,10 @@ mod tests {
     async fn count_continues_in_later_checks() {
         for dropped in [0, 3] {
             let (source, mut count) = (source(dropped).await, Count::new());
-            let shop = source.app("shop").await.unwrap();
-            count.advance(&source, &shop).await.unwrap();
+            let change = source.change(7).await.unwrap();
+            count.advance(&source, &change).await.unwrap();
             assert_eq!(count.progress, Progress::At("1-aa".into()));
-            count.advance(&source, &shop).await.unwrap();
+            count.advance(&source, &change).await.unwrap();
             assert_eq!(count.progress, Progress::Complete);
             let counts = count.tables.values().map(|it| (it.dropped, it.is_complete));
             assert_eq!(Vec::from_iter(counts), [(dropped, true), (0, true)]);

@@ -27,7 +27,14 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
             let tables = migration.plan.tables.iter().zip(&replication.sources);
             findings.extend(tables.filter_map(|(spec, source)| {
                 let table = format!("{}.{}", migration.plan.application, spec.from);
-                overlap(&table, migration.plan.since.is_some(), source)
+                let finding = overlap(&table, migration.plan.since.is_some(), source)?;
+                // A revert cannot count the overwritten rows of a map with lookups, so their loss must be accepted now.
+                let status = if replication.mapping.tables.iter().all(|it| it.lookups.is_empty()) {
+                    finding.status
+                } else {
+                    FindingStatus::Loss
+                };
+                Some(Finding { status, ..finding })
             }));
         }
     }

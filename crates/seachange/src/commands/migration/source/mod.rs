@@ -1,10 +1,10 @@
 //! Imports rows from a file or from etcd. The CLI reads the rows, and uploads them to a migration in batches.
 
+mod dry_run;
 mod etcd;
 pub(crate) mod file;
 mod flags;
 mod prune;
-mod schemas;
 mod selection;
 mod stop;
 mod target;
@@ -103,7 +103,7 @@ async fn import_file(
     if arguments.kafka.dry_run {
         if !target::has_collections(arguments) {
             let target = Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
-            schemas::check(&target, &file, &selection, &mut found).await?;
+            dry_run::check(&target, &file, &selection, &mut found).await?;
         }
         return found.conclude(&arguments.cluster);
     }

@@ -18,10 +18,15 @@ use crate::cli::output::{self, Progress};
 /// The maximum number of rows in a batch.
 const BATCH_ROWS: usize = 1000;
 /// The maximum size of a batch with more than one row. Its JSON is at most twice as large.
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// The maximum number of retries of a batch, unless the import follows its source.
 const RETRIES_MAX: u32 = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Returns half of the maximum size of a row in a request. JSON can expand a key sixfold, and a document twofold.
+pub(super) fn encoded_bytes(row: &ImportRow) -> usize {
+    3 * row.key.len() + row.document.as_ref().map_or(0, |document| document.len())
+}
 
 /// A running migration that receives rows.
 pub(super) struct Uploader<'a> {
@@ -97,8 +102,7 @@ impl<'a> Uploader<'a> {
             row.shape = None;
             self.dropped_expiry_times += u64::from(row.expires_at_ms.take().is_some());
         }
-        // JSON can expand a key sixfold, and a document twofold.
-        let bytes = 3 * row.key.len() + row.document.as_ref().map_or(0, |document| document.len());
+        let bytes = encoded_bytes(&row);
         let is_full = self.batch.rows.len() >= BATCH_ROWS || self.batch_bytes + bytes > BATCH_BYTES;
         if is_full || table != self.batch.table {
             self.flush().await?;

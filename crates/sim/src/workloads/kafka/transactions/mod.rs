@@ -5,8 +5,9 @@ mod producer;
 mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{select, try_join, try_join_all};
 use kafka::messages::OffsetFetch;
 use machine::Feature;
 use parking_lot::Mutex;
@@ -67,6 +68,26 @@ pub(in crate::workloads) async fn run_through_recoveries(context: &Context) -> R
     let seen = read(context, &model).await?;
     let last = model.lock().acknowledged().last().into_iter().collect();
     check_outcome(context, &seen, &last).await
+}
+
+/// Runs the producer while whole transactions may be lost at any time, even with their topics.
+pub(in crate::workloads) async fn run_through_losses(context: &Context) -> Result<(), Finding> {
+    let model = Mutex::new(Model::default());
+    let check = async {
+        create_topics(context).await;
+        Producer::run(context, &model, || ()).await?;
+        check_outcome(context, &read(context, &model).await?, &BTreeSet::new()).await
+    };
+    let recreate = async {
+        loop {
+            let era = context.disruptions();
+            while era == context.disruptions() {
+                context.pause().await;
+            }
+            create_topics(context).await;
+        }
+    };
+    select(pin!(check), pin!(recreate)).await.factor_first().0
 }
 
 async fn create_topics(context: &Context) {

@@ -185,7 +185,9 @@ impl<'w> Producer<'w> {
                 }
                 Err(error) => self.context.record_error(error),
             }
-            if codes.iter().any(|code| FENCING.contains(code)) {
+            // A restore or a lost cluster can undo the producer's registration.
+            let is_forgotten = |code: &Code| INVALID.contains(code) && self.context.disruptions() > 0;
+            if codes.iter().any(|code| FENCING.contains(code) || is_forgotten(code)) {
                 return Err(Interruption::Fenced);
             }
             let is_valid = !codes.iter().any(|code| INVALID.contains(code));
