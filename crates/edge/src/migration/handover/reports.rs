@@ -43,7 +43,8 @@ pub(crate) async fn exchange(api: Api, request: Request) -> Result<Written<Clust
     let own = api.cluster.exchange_reports(sender, report);
     let problems = own.problems.into_iter();
     let problems = problems.filter_map(|Problem { kind, message }| Some((kind.shared_code()?, message)));
-    let response = ClusterReport::new(catalog.cluster.id.name(), own.applications, problems);
+    let mut response = ClusterReport::new(catalog.cluster.id.name(), own.applications, problems);
+    response.addresses = catalog.member_addresses();
     // Clients' credentials are forwarded to these addresses, so only a request with this right can change them.
     let may_vouch = catalog.allows(request.principal().caller.as_ref(), &Action::to(Right::Vouch));
     if !may_vouch || !catalog.has_new_members(sender, &received.addresses) {

@@ -320,9 +320,11 @@ impl Body {
             })
             | Body::StepLineage(LineageStep::ConfirmStop { .. }) => Some(Feature::JournaledTimers),
             Body::StepLineage(LineageStep::RecordSource { .. }) => Some(Feature::SourceObservations),
-            Body::StepLineage(LineageStep::RecordMembers { .. } | LineageStep::SetSource { .. }) => {
-                Some(Feature::MemberAddresses)
-            }
+            Body::StepLineage(
+                LineageStep::RecordMembers { .. }
+                | LineageStep::RecordFirstMembers { .. }
+                | LineageStep::SetSource { .. },
+            ) => Some(Feature::MemberAddresses),
             Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
             Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),
             Body::ChangeAccess(ChangeAccess::AddAcl { .. } | ChangeAccess::RemoveAcl { .. }) => Some(Feature::Acls),

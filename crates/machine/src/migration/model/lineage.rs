@@ -135,6 +135,9 @@ pub enum LineageStep {
     ConfirmStop { cluster: ClusterId },
     /// Records the HTTP addresses of another cluster's members. They replace those of its previous members.
     RecordMembers { cluster: ClusterId, addresses: Vec<String> },
+    /// Like `RecordMembers`, unless members are already recorded. The addresses come from a response, which a principal
+    /// without the right `vouch` can cause, so they must not replace any to which clients' credentials are forwarded.
+    RecordFirstMembers { cluster: ClusterId, addresses: Vec<String> },
     /// Records how the source's application differs from the one that a migration copies.
     RecordSource {
         change: ChangeId,
@@ -153,6 +156,7 @@ variants!(LineageStep {
     7 RecordMembers { cluster, addresses },
     8 SetSource { cluster, addresses },
     9 RecordSource { change, changes },
+    10 RecordFirstMembers { cluster, addresses },
 });
 
 impl LineageStep {
@@ -160,7 +164,9 @@ impl LineageStep {
     pub(crate) fn detail(&self) -> String {
         match self {
             LineageStep::ConfirmStop { cluster } => format!("confirm stop {}", cluster.name()),
-            LineageStep::RecordMembers { cluster, .. } => format!("members {}", cluster.name()),
+            LineageStep::RecordMembers { cluster, .. } | LineageStep::RecordFirstMembers { cluster, .. } => {
+                format!("members {}", cluster.name())
+            }
             LineageStep::SetSource { cluster, .. } => format!("source {}", cluster.name()),
             LineageStep::RecordSource { change, .. } => format!("observe {change}"),
             LineageStep::RequestRevert { change, .. } => format!("revert {change}"),

@@ -118,7 +118,8 @@ pub(crate) fn apply(catalog: &mut Catalog, at: (Index, TimeMs), step: LineageSte
             Ok(())
         }
         LineageStep::Forget { cluster } => forget(catalog, index, cluster),
-        LineageStep::RecordMembers { cluster, addresses } => {
+        LineageStep::RecordFirstMembers { cluster, .. } if catalog.other_members.contains_key(&cluster) => Ok(()),
+        LineageStep::RecordMembers { cluster, addresses } | LineageStep::RecordFirstMembers { cluster, addresses } => {
             catalog.record_members(cluster, &addresses);
             Ok(())
         }

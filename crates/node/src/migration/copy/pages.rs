@@ -17,6 +17,9 @@ use crate::limits::{ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, MIGRATION_VERDICT_INTER
 use crate::metrics::debug_log::CHANGE;
 use crate::migration::Error;
 
+/// The time within which a source must confirm a stop. After that, the operator may have moved its clients to this cluster.
+const CONFIRMATION_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// A page, with the request for it.
 pub(super) struct Fetched {
     request: PageRequest,
@@ -162,9 +165,12 @@ impl Copier {
                 let own = catalog.cluster.id.name();
                 Ok::<_, Error>(source.remove_journal_reader(&plan.application, &own).await?)
             };
+            let started = self.watch.now();
             if let Err(error) = removed.await {
                 info!(%change, %error, "cannot tell the source cluster to stop recording changes");
-            } else if catalog.awaits_stop_confirmation(plan.cluster) {
+            } else if catalog.awaits_stop_confirmation(plan.cluster)
+                && self.watch.now() - started < CONFIRMATION_TIME_MAX
+            {
                 let cluster = plan.cluster;
                 self.propose_batch(Body::StepLineage(LineageStep::ConfirmStop { cluster }))
                     .await;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::ClusterReport;
 use environment::{Instant, timeout};
+use machine::migration::model::lineage::LineageStep;
 use machine::{Body, Catalog, ClusterId, Commands, Decision, PeerReport, Problem, Reads, Successors};
 use tracing::{debug, warn};
 
@@ -152,6 +153,11 @@ impl Monitor {
         let report = PeerReport::from_codes(response.applications, problems);
         let reports = &self.watch.state.cluster_reports;
         reports.exchange(cluster, report, Period::of(catalog), self.watch.now());
+        let (addresses, is_first) = (response.addresses, !catalog.other_members.contains_key(&cluster));
+        if is_first && response.cluster == cluster.name() && catalog.has_new_members(cluster, &addresses) {
+            let step = LineageStep::RecordFirstMembers { cluster, addresses };
+            self.propose(Body::StepLineage(step)).await?;
+        }
         Ok(())
     }
 

@@ -17,10 +17,14 @@ pub(super) async fn fetch(admin: &Admin, lost: &str) -> anyhow::Result<Vec<Takeo
     }
 }
 
-pub(super) fn print(finding: &TakeoverFinding) {
+fn describe(finding: &TakeoverFinding) -> String {
     let is_note = finding.status == TakeoverFindingStatus::Note;
     let label = if is_note { "note" } else { "warning" };
-    output::progress(format!("{label}: {}", output::one_line(&finding.message)));
+    format!("{label}: {}", output::one_line(&finding.message))
+}
+
+pub(super) fn print(finding: &TakeoverFinding) {
+    output::progress(describe(finding));
 }
 
 /// Prints how to end the hold of each application whose timers and calls are held.
@@ -35,38 +39,42 @@ pub(super) async fn report_held(admin: &Admin) {
     }
 }
 
-/// Lists the pending timers and calls before a reopening below level 5, which does not hold them.
-pub(super) async fn report_outdated_schedules(admin: &Admin) -> anyhow::Result<()> {
-    if admin.level().await?.level >= Feature::JournaledTimers.level().0 {
-        return Ok(());
+/// Describes what a reopening without the clusters `lost` would lack. Below level 5, that includes the pending timers and
+/// calls, which it does not hold.
+pub(super) async fn describe_reopening(admin: &Admin, lost: &[String]) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for cluster in lost {
+        lines.extend(fetch(admin, cluster).await?.iter().map(describe));
+    }
+    if lost.is_empty() || admin.level().await?.level >= Feature::JournaledTimers.level().0 {
+        return Ok(lines);
     }
     for application in admin.apps().await?.apps {
         let name = &application.name;
         // The operator may lack the right to read them.
         if let Ok(page) = admin.timers(name, &TimersParameters::default()).await {
             let effect = "A reopening deletes those that are due, and the others will run";
-            list(name, "timers", effect, &page.rows)?;
+            lines.extend(list(name, "timers", effect, &page.rows)?);
         }
         if let Ok(page) = admin.calls(name, &CallsParameters::default()).await {
             let effect = "A reopening pauses them until `seachange call resume`";
-            list(name, "calls", effect, &page.calls)?;
+            lines.extend(list(name, "calls", effect, &page.calls)?);
         }
     }
-    Ok(())
+    Ok(lines)
 }
 
-fn list(application: &str, kind: &str, effect: &str, items: &[impl serde::Serialize]) -> anyhow::Result<()> {
-    if !items.is_empty() {
-        output::progress(format!(
-            "warning: these {kind} of {application} are from before the cutover, and the lost cluster may have \
-             completed or cancelled them. {effect}:"
-        ));
-    }
+fn list(application: &str, kind: &str, effect: &str, items: &[impl serde::Serialize]) -> anyhow::Result<Vec<String>> {
+    let heading = format!(
+        "warning: these {kind} of {application} are from before the cutover, and the lost cluster may have completed or \
+         cancelled them. {effect}:"
+    );
+    let mut lines = Vec::from_iter((!items.is_empty()).then_some(heading));
     for item in items.iter().take(ITEMS_LISTED) {
-        output::progress(format!("  {}", output::one_line(&serde_json::to_string(item)?)));
+        lines.push(format!("  {}", output::one_line(&serde_json::to_string(item)?)));
     }
     if items.len() > ITEMS_LISTED {
-        output::progress(format!("  For all of them, read /v1/apps/{application}/{kind}."));
+        lines.push(format!("  For all of them, read /v1/apps/{application}/{kind}."));
     }
-    Ok(())
+    Ok(lines)
 }

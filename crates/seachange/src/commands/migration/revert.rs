@@ -14,7 +14,7 @@ use machine::{DOCUMENTS, Feature, Level, TRANSFORM};
 use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
 use super::switch::{REPORTED, TakeoverFlags, find_takeover, last_takeover, show, wait, wait_for_reverse_sync};
-use crate::cli::connection::ClusterFlags;
+use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::cli::waiter::Waiter;
@@ -358,21 +358,26 @@ impl ReopenArguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let awaited = lineage(&admin).await?.map(|it| it.awaited).unwrap_or_default();
-        // A request without the confirmation is refused, and so serves as a dry run.
-        for cluster in &awaited {
-            super::gaps::fetch(&admin, cluster)
-                .await?
-                .iter()
-                .for_each(super::gaps::print);
-        }
-        if !awaited.is_empty() {
-            super::gaps::report_outdated_schedules(&admin).await?;
+        let mut gaps = super::gaps::describe_reopening(&admin, &awaited).await?;
+        if self.force || awaited.iter().all(|it| self.destroyed.contains(it)) {
+            gaps.drain(..).for_each(output::progress);
         }
         let decided = if self.force {
             admin.reopen(&ReopenRequest { force: true }).await?
         } else if lineage(&admin).await?.is_some() {
             let request = ConfirmedReopenRequest::destroyed(self.destroyed);
-            admin.reopen_confirmed(&request).await?
+            admin.reopen_confirmed(&request).await.map_err(|error| {
+                // The operator reviews the losses before confirming.
+                let mut error = explain(error);
+                if error.what.contains("--destroyed") {
+                    error.remedy = [&[error.remedy][..], &gaps]
+                        .concat()
+                        .join("\n  ")
+                        .trim_start()
+                        .to_owned();
+                }
+                error
+            })?
         } else {
             // Release 0.2.0 does not check the confirmation, and reports only a successor that is known to serve.
             let successor = admin.handover().await?.other;

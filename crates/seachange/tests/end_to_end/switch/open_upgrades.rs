@@ -80,5 +80,5 @@ async fn values_of_a_conversion_need_acceptance() {
     ]);
     at_blue.ok(&["collection", "convert", "books", "--up", "{author}", "--down", "."]);
     let refusal = at_green.fails(1, &["migrate", "switch", "--from", from, "--dry-run"]);
-    assert_mentions(&refusal, &["conversion of a collection"]);
+    assert_mentions(&refusal, &["documents:previous"]);
 }

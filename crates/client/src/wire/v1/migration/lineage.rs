@@ -195,7 +195,7 @@ pub struct ClusterReport {
     /// The problems that it has found.
     #[serde(default)]
     pub problems: Vec<ReportedProblem>,
-    /// In a request, the HTTP addresses of its members. They are ignored unless the caller has the right `vouch`.
+    /// The HTTP addresses of its members. Only a request by a caller with the right `vouch` replaces recorded ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
     /// The positions before which it no longer needs the receiver's journals. Only a request has them.

@@ -151,7 +151,13 @@ fn large_hold_ends_in_batches() {
             entries += 1;
         }
         assert!(entries > 1);
-        assert_eq!(target.rows("/timers").as_object().unwrap().len(), remaining);
+        let mut timers = 0;
+        let mut count = |_: &[u8], _: &Bytes| {
+            timers += 1;
+            true
+        };
+        crate::tables::timers::scan_timers(&target.run.rows, &["notes".to_owned()].into(), &[], &mut count).unwrap();
+        assert_eq!(timers, remaining);
     }
 }
 

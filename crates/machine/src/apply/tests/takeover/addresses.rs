@@ -85,3 +85,20 @@ fn running_migration_accepts_new_source() {
     done(green.control(set(addresses.clone()))).unwrap();
     assert!(!green.machine.catalog().has_new_source(BLUE, &addresses));
 }
+
+#[test]
+fn response_replaces_no_address() {
+    let mut blue = Run::of(BLUE, LEVEL_MAX);
+    announce(&mut blue, &["green:1"]);
+    for address in ["green:1", "other:1"] {
+        let (cluster, addresses) = (GREEN, list(&[address]));
+        done(blue.control(Body::StepLineage(LineageStep::RecordFirstMembers {
+            cluster,
+            addresses,
+        })))
+        .unwrap();
+    }
+    assert_eq!(blue.machine.catalog().cluster.service.successors[&GREEN], ["green:1"]);
+    record_members(&mut blue, GREEN, &["green:2"]);
+    assert_eq!(blue.machine.catalog().cluster.service.successors[&GREEN], ["green:2"]);
+}
