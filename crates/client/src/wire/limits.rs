@@ -20,6 +20,3 @@ pub const SESSION_WINDOW: u64 = 4096;
 /// The longest time, in milliseconds, for which a node may hold a binary protocol request while no leader is known. It
 /// must then respond with `no_leader`, because clients treat a long silence as a dead connection.
 pub const LEADER_WAIT_MS_MAX: u64 = 1000;
-
-/// The maximum number of rows in a request for the dry run of an import.
-pub const IMPORT_DRY_RUN_ROWS_MAX: usize = 100;

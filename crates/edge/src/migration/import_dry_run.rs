@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::limits::IMPORT_DRY_RUN_ROWS_MAX;
 use client::wire::{Code, ImportDryRun, ImportDryRunRequest};
 use machine::{Consistency, ImportedRow, MigrationTable, Read, ReadValue, Shape, TimeMs};
 
@@ -33,8 +32,11 @@ pub(crate) async fn check(api: Api, request: Request) -> Result<Json<ImportDryRu
     let bytes = json.len();
     let parsing = move || parse(&json, "{\"application\", \"table\", \"program\", \"rows\"}");
     let input: ImportDryRunRequest = api.workers.run_if_large(bytes, parsing).await?;
-    if input.rows.len() > IMPORT_DRY_RUN_ROWS_MAX {
-        let detail = format!("a dry run has at most {IMPORT_DRY_RUN_ROWS_MAX} rows: send several requests");
+    if input.rows.len() > ImportDryRunRequest::ROWS_MAX {
+        let detail = format!(
+            "a dry run has at most {} rows: send several requests",
+            ImportDryRunRequest::ROWS_MAX
+        );
         return Err(ApiError::new(Code::TooLarge, detail));
     }
     check_numbers(input.rows.iter().map(|row| row.expires_at_ms))?;

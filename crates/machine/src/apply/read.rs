@@ -74,20 +74,10 @@ impl Machine {
         if let Some(timers) = self.list_timers(read, state) {
             return (timers.map_err(|error| read_misuse(error.into())), false);
         }
-        let now = match read {
-            // Return the expiry time even if it has passed. The caller has just read the row, and if the row has
-            // expired since, the caller would interpret an empty result as "never expires".
-            Read::Get { table, .. } if table.starts_with(EXPIRY) => TimeMs(0),
-            Read::Get { .. }
-            | Read::Scan { .. }
-            | Read::InLayout { .. }
-            | Read::RequestKey { .. }
-            | Read::Usage { .. }
-            | Read::Remainders { .. }
-            | Read::FailedImports { .. }
-            | Read::Query { .. }
-            | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
-        };
+        // Return an expiry time even if it has passed. The caller has just read the row, and if the row has expired
+        // since, the caller would interpret an empty result as "never expires".
+        let is_expiry = matches!(read, Read::Get { table, .. } if table.starts_with(EXPIRY));
+        let now = if is_expiry { TimeMs(0) } else { now.max(self.time()) };
         let mut path = WritePath::read_only(&tables, state, converter, self.time(), self.applied());
         let entropy = random.map_or(Entropy::Secret, Entropy::Node);
         path.buffer.hide_expired_at(now);

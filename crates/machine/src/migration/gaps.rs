@@ -123,6 +123,18 @@ impl Catalog {
         findings
     }
 
+    /// Returns the source entry to which a migration's rows correspond, if there is one.
+    fn position_of(&self, id: ChangeId, migration: &Migration) -> Option<Index> {
+        let state = (self.replications.get(&id)).filter(|it| !it.is_scanning() && !it.has_queue)?;
+        let reached = migration.tables.iter().map(|table| table.reached).min().flatten();
+        Some(
+            reached
+                .max(state.consistent_at)
+                .or(migration.plan.since)?
+                .max(state.applied),
+        )
+    }
+
     fn gaps_of(&self, id: ChangeId, migration: &Migration) -> Vec<Finding> {
         let (plan, name) = (&migration.plan, &migration.plan.application);
         if plan.is_for_topics() {
@@ -130,17 +142,11 @@ impl Catalog {
                 "the copies of the Kafka partitions end at different times, so a transaction may be incomplete";
             return vec![loss("topic_gap", TOPICS, message.to_owned())];
         }
-        let state = self
-            .replications
-            .get(&id)
-            .filter(|it| !it.is_scanning() && !it.has_queue);
-        let reached = migration.tables.iter().map(|table| table.reached).min().flatten();
-        let position = state.and_then(|it| {
-            reached
-                .max(it.consistent_at)
-                .or(plan.since)
-                .map(|at| at.max(it.applied))
-        });
+        // Several migrations can share an application's tables, and each has its own position.
+        let mut others =
+            (self.migrations_from(plan.cluster)).filter(|(.., it)| it.plan.follow && it.plan.application == *name);
+        let position = self.position_of(id, migration);
+        let position = position.filter(|_| others.all(|(other, _, it)| self.position_of(other, it) == position));
         let mut findings = vec![match position {
             Some(index) => {
                 let message = format!("the rows of {name} are as of the source's entry {index}; later writes are lost");

@@ -10,9 +10,11 @@ impl Catalog {
     #[must_use]
     pub fn has_copied_only_later_rows(&self, migration: ChangeId, upgrade: ChangeId, index: Index) -> Option<bool> {
         let switch = self.changes.get(&upgrade)?.switch_index;
+        // The observations of a migration that this one has replaced are gone.
+        let is_older = Some(Index(migration.0)) < switch;
         let first = (self.observations.get(&migration)).and_then(|it| it.first_after_switch);
         (self.has_had_since(Feature::SourceObservations, switch))
-            .then(|| first.is_none_or(|(change, first)| change != upgrade || first > index))
+            .then(|| is_older && first.is_none_or(|(change, first)| change != upgrade || first > index))
     }
 
     pub(super) fn record_source_changes(&mut self, id: ChangeId, changes: SourceChanges) -> Result<(), Decision> {

@@ -250,7 +250,9 @@ impl Executor {
         let request = Request::parse(&stored.document).ok()?;
 
         let left = Duration::from_millis(stored.deadline.0.saturating_sub(self.clocks.log_time().0));
-        let reason = if request.at_most_once && !stored.is_unsent(&catalog.cluster.calls) {
+        let is_unsent =
+            stored.is_unsent(&catalog.cluster.calls) && !catalog.has_resumed_call(&call.application, stored.sequence);
+        let reason = if request.at_most_once && !is_unsent {
             GaveUp::Interrupted
         } else if left.is_zero() {
             GaveUp::Deadline

@@ -38,6 +38,7 @@ pub(crate) async fn show(api: Api) -> Result<Json<LineageRecord>, ApiError> {
         let cleanup = lineage.relatives.get(&cluster).and_then(|it| it.cleanup.clone());
         let mut related = RelatedCluster::default();
         (related.cluster, related.addresses) = (cluster.name(), addresses);
+        related.stop_unconfirmed = catalog.awaits_stop_confirmation(cluster);
         related.cleanup_pending = cleanup.is_some();
         related.cleanup_error = cleanup.filter(|error| !error.is_empty());
         related

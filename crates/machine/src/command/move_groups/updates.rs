@@ -143,13 +143,8 @@ impl<'a> MoveGroups<'_, 'a> {
         } = pending;
         let mut after = self.source_rows(directed, &group.sources)?;
         self.remove_group(store, &group)?;
-        let is_complete = add_detour(&mut group, stored, &after);
-        if let Some(row) = after
-            .first()
-            .filter(|_| !is_complete && self.buffer.tables.catalog.has(Feature::DisplacedDetours))
-        {
-            let at = RowId::new(&store.table, row.table, &row.key);
-            return (self.remainders).displace(self.buffer, at, &store.table, store.version, &group.items);
+        if !add_detour(&mut group, stored, &after) && self.buffer.tables.catalog.has(Feature::DisplacedDetours) {
+            return self.displace_to(after.first(), store, &group.items);
         }
         if after == before && group.detours.is_empty() {
             group.anchor = None;
@@ -192,20 +187,24 @@ impl<'a> MoveGroups<'_, 'a> {
                 std::mem::take(&mut group.items)
             }
         };
-        if let Some(row) = holder {
+        self.displace_to(holder.as_ref(), store, &displaced)?;
+        if let Some(row) = holder.filter(|_| before.is_empty()) {
             let at = RowId::new(&store.table, row.table, &row.key);
-            self.remainders
-                .displace(self.buffer, at, &store.table, store.version, &displaced)?;
-            if before.is_empty() {
-                self.remainders
-                    .copy_displaced_values(self.buffer, orphan(store, &group.key), at)?;
-                self.remainders.delete_displaced(self.buffer, store.id, &group.key)?;
-            }
+            (self.remainders).copy_displaced_values(self.buffer, orphan(store, &group.key), at)?;
+            self.remainders.delete_displaced(self.buffer, store.id, &group.key)?;
         }
         if after.is_empty() {
             return Ok(());
         }
         self.insert_group(store, &group)
+    }
+
+    /// Lists values as displaced from a source row, if there is one.
+    fn displace_to(&mut self, holder: Option<&SourceRow>, store: &Store, items: &[patch::Item]) -> Result<(), Misuse> {
+        holder.map_or(Ok(()), |row| {
+            let at = RowId::new(&store.table, row.table, &row.key);
+            (self.remainders).displace(self.buffer, at, &store.table, store.version, items)
+        })
     }
 
     /// Removes a group's detours, and displaces the values that they have overwritten. `anchored` is the document that its
@@ -351,6 +350,10 @@ fn add_detour(group: &mut Group, stored: Vec<SourceRow>, after: &[SourceRow]) ->
     let rows = group.detours.iter().flatten().chain(&stored);
     let is_added = needs.contains(&true) && rows.map(|row| row.document.len()).sum::<usize>() <= DETOURS_BYTES_MAX;
     group.detours.extend(is_added.then_some(stored));
+    // A detour must not outlive a row that it copies.
+    group
+        .detours
+        .retain(|rows| rows.iter().all(|row| row_of(after, row.table).is_some()));
     is_added || needs.is_empty()
 }
 

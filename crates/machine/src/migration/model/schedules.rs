@@ -25,14 +25,17 @@ pub enum ScheduleCopy {
         cancelled_up_to: Option<Bytes>,
     },
     /// The hold has ended, and the markers of the timers that were set during it are being deleted.
-    Releasing { is_resumed: bool },
+    Releasing {
+        /// The hold's `calls_before`, unless it was cancelled.
+        resumed_before: Option<u64>,
+    },
     /// An operator has resumed them, so they can no longer be told from the application's own.
-    Resumed,
+    Resumed { calls_before: u64 },
 }
 variants!(ScheduleCopy {
     1 Following { change, scan },
     2 Declined { change },
     3 Held { calls_before, has_calls, cancelled_up_to },
-    4 Releasing { is_resumed },
-    5 Resumed {},
+    4 Releasing { resumed_before },
+    5 Resumed { calls_before },
 });

@@ -20,7 +20,7 @@ impl Running<'_> {
         let scan_after = match catalog.schedules.get(&plan.application) {
             Some(ScheduleCopy::Following { change, scan }) if *change == id => scan.clone(),
             Some(ScheduleCopy::Following { .. } | ScheduleCopy::Declined { .. }) => return None,
-            Some(ScheduleCopy::Held { .. } | ScheduleCopy::Releasing { .. } | ScheduleCopy::Resumed) | None => {
+            Some(ScheduleCopy::Held { .. } | ScheduleCopy::Releasing { .. } | ScheduleCopy::Resumed { .. }) | None => {
                 catalog.may_copy_schedule(plan).then(Bytes::new).map(Some)?
             }
         };

@@ -11,9 +11,14 @@ impl Catalog {
     /// Relates the source of a migration that is being stopped, until it confirms the stop. If it is lost instead, this
     /// cluster serves its clients, and it must not return.
     pub(in crate::migration) fn watch_stopped_source(&mut self, id: ChangeId, plan: &PlanMigration) {
-        let is_replicated = |id: &ChangeId| self.replications.contains_key(id);
-        let is_last = (self.migrations_from(plan.cluster)).all(|(other, ..)| other == id || !is_replicated(&other));
-        let is_copy = plan.whole && plan.follow && is_replicated(&id) && !self.needs_reader_after_stop(plan);
+        let is_from_source = |it: &Subject| matches!(it, Subject::Takeover(it) if it.plan.cluster == plan.cluster);
+        let has_takeover = self.changes.values().any(|change| is_from_source(&change.subject));
+        let is_copy = |id: &ChangeId, it: &PlanMigration| {
+            it.follow && (it.whole || has_takeover) && self.replications.contains_key(id)
+        };
+        let is_last =
+            (self.migrations_from(plan.cluster)).all(|(other, _, it)| other == id || !is_copy(&other, &it.plan));
+        let is_copy = is_copy(&id, plan);
         let is_new = !self.related_clusters().contains_key(&plan.cluster);
         if self.has(Feature::JournaledTimers) && self.serves() && is_copy && is_last && is_new {
             self.update_relative(plan.cluster, Index(id.0), |it| it.addresses.clone_from(&plan.from));

@@ -41,6 +41,15 @@ impl Catalog {
         self.follows_schedule(application) || self.holds_schedule(application)
     }
 
+    /// Returns whether a call was held and then resumed, so that another cluster may have sent it.
+    #[must_use]
+    pub fn has_resumed_call(&self, application: &str, sequence: u64) -> bool {
+        matches!(
+            self.schedules.get(application),
+            Some(ScheduleCopy::Releasing { resumed_before: Some(end) } | ScheduleCopy::Resumed { calls_before: end }) if sequence < *end
+        )
+    }
+
     /// Returns whether an application's calls wait for the end of a hold.
     #[must_use]
     pub fn withholds_calls(&self, application: &str) -> bool {
@@ -80,7 +89,7 @@ impl Machine {
                 | ScheduleCopy::Declined { .. }
                 | ScheduleCopy::Held { .. }
                 | ScheduleCopy::Releasing { .. }
-                | ScheduleCopy::Resumed => {}
+                | ScheduleCopy::Resumed { .. } => {}
             }
         }
         Ok(())
@@ -93,8 +102,6 @@ impl Machine {
         let (has_calls, calls_before) = (self.calls.of(name) != Counts::default(), self.calls.next_sequence);
         if has_timers || has_calls {
             let catalog = self.catalog_mut();
-            // The source may have sent an at-most-once call since it was copied.
-            catalog.cluster.calls.epoch += u64::from(has_calls);
             let held = ScheduleCopy::Held {
                 calls_before,
                 has_calls,
@@ -130,7 +137,7 @@ impl Machine {
         use ScheduleCopy::{Held, Releasing, Resumed};
         if !matches!(
             self.catalog.schedules.get(name),
-            Some(Held { .. } | Releasing { .. } | Resumed)
+            Some(Held { .. } | Releasing { .. } | Resumed { .. })
         ) {
             return Ok(0);
         }
@@ -156,7 +163,7 @@ impl Machine {
                 has_calls && self.calls.next_sequence > *calls_before || !markers_of(state, name, 1)?.is_empty()
             }
             Some(ScheduleCopy::Releasing { .. }) => true,
-            Some(ScheduleCopy::Resumed) => has_calls || has_timers(state, name)?,
+            Some(ScheduleCopy::Resumed { .. }) => has_calls || has_timers(state, name)?,
             Some(ScheduleCopy::Following { .. } | ScheduleCopy::Declined { .. }) | None => false,
         };
         let remedy = if self.catalog.held_schedules().any(|it| it == name) {
@@ -180,7 +187,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let max = limits::PURGE_ROWS_MAX;
-        let is_resumed = match self.catalog.schedules.get(name) {
+        let resumed_before = match self.catalog.schedules.get(name) {
             Some(&ScheduleCopy::Held { calls_before, .. }) => {
                 let has_more = cancels
                     && (self.cancel_held_timers(name, max, world)?
@@ -188,15 +195,15 @@ impl Machine {
                 if has_more {
                     return Ok(Decision::Done { index });
                 }
-                !cancels
+                (!cancels).then_some(calls_before)
             }
-            Some(&ScheduleCopy::Releasing { is_resumed }) => is_resumed,
+            Some(&ScheduleCopy::Releasing { resumed_before }) => resumed_before,
             Some(_) | None => return Ok(refused("not_found", format!("{name} has no held timers or calls"))),
         };
         let next = if self.end_hold_in_batches(name, max, world)? == max {
-            Some(ScheduleCopy::Releasing { is_resumed })
+            Some(ScheduleCopy::Releasing { resumed_before })
         } else {
-            is_resumed.then_some(ScheduleCopy::Resumed)
+            resumed_before.map(|calls_before| ScheduleCopy::Resumed { calls_before })
         };
         if let Some(next) = next {
             self.catalog_mut().schedules.insert(name.to_owned(), next);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::Admin;
 use client::wire::ServedBy;
-use environment::Instant;
+use environment::{Instant, timeout};
 use machine::log::codec::Codec;
 use machine::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourcePage};
 use machine::migration::model::lineage::LineageStep;
@@ -136,8 +136,7 @@ impl Copier {
         Ok(())
     }
 
-    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. A response
-    /// confirms the stop.
+    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster.
     pub(super) async fn remove_readers(&self, catalog: &Catalog, followed: &mut Followed) {
         let running = || {
             catalog
@@ -152,6 +151,9 @@ impl Copier {
             }
         }
         for (change, plan) in ended {
+            if catalog.awaits_stop_confirmation(plan.cluster) {
+                self.confirm_stop(&plan).await;
+            }
             let is_alike =
                 |other: &PlanMigration| (other.cluster, &other.application) == (plan.cluster, &plan.application);
             if followed.values().any(is_alike)
@@ -165,16 +167,22 @@ impl Copier {
                 let own = catalog.cluster.id.name();
                 Ok::<_, Error>(source.remove_journal_reader(&plan.application, &own).await?)
             };
-            let started = self.watch.now();
             if let Err(error) = removed.await {
                 info!(%change, %error, "cannot tell the source cluster to stop recording changes");
-            } else if catalog.awaits_stop_confirmation(plan.cluster)
-                && self.watch.now() - started < CONFIRMATION_TIME_MAX
-            {
-                let cluster = plan.cluster;
-                self.propose_batch(Body::StepLineage(LineageStep::ConfirmStop { cluster }))
-                    .await;
             }
+        }
+    }
+
+    /// Records that the source of a stopped migration is not lost, if it responds in time.
+    async fn confirm_stop(&self, plan: &PlanMigration) {
+        let responds = async { self.remote.connect(&plan.from).await.ok()?.handover().await.ok() };
+        let (cluster, response) = (
+            plan.cluster,
+            timeout(&self.watch.environment, CONFIRMATION_TIME_MAX, responds).await,
+        );
+        if response.ok().flatten().is_some_and(|it| it.cluster == cluster.name()) {
+            self.propose_batch(Body::StepLineage(LineageStep::ConfirmStop { cluster }))
+                .await;
         }
     }
 }

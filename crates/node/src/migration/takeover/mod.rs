@@ -192,10 +192,18 @@ impl TakeoverDriver {
             plan: &takeover.plan,
             is_planned: true,
         };
+        let has_waited = self.watch.now() - attempt.started > TAKEOVER_SILENCE_MAX;
+        if let Some(reason) = fenced::blocked_migration(catalog, takeover).filter(|_| has_waited) {
+            return Err(StepError::Refused(reason));
+        }
         if !attempt.is_assessed || self.watch.now() - attempt.last_checked >= TAKEOVER_CHECK_INTERVAL {
             let inventory = assessment.inventory(source, &attempt.upgrades).await;
             let inventory = inventory.map_err(source_error)?;
             attempt.upgrades.clone_from(&inventory.upgrades);
+            // Each check advances the counts, so they do not use up the time limit.
+            if attempt.upgrades.iter().any(OpenUpgrade::is_counting) {
+                attempt.started = self.watch.now();
+            }
             attempt.last_checked = self.watch.now();
             attempt.is_assessed = self.proceeds(&assessment.findings(&inventory), attempt).await?;
         }
@@ -230,10 +238,6 @@ impl TakeoverDriver {
                 let reason = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
                  switch when the load is lower";
                 return Err(StepError::Refused(reason.to_owned()));
-            }
-            if let Some(reason) = fenced::blocked_migration(catalog, takeover).filter(|_| waited > TAKEOVER_SILENCE_MAX)
-            {
-                return Err(StepError::Refused(reason));
             }
             debug!(target: CHANGE, change = %id, ?allowed, ?waited, "waiting for the replication lag to fall");
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;

@@ -182,6 +182,10 @@ pub(super) async fn notify_source(
     };
     let id = stopped.id;
     match timeout(environment, NOTIFY_TIME_MAX, notify).await {
+        // A repeated stop confirms nothing, because both clusters may have accepted writes in between.
+        Ok(Ok(())) if (withdraws || removes_reader) && !stopped.stage.is_final() => {
+            confirm_stop(admin, &stopped.cluster).await
+        }
         Ok(Ok(())) => {}
         Ok(Err(error)) if is_rejected(&error) => output::progress(format!(
             "warning: the other cluster rejected the request, so it still expects a takeover by this one. Run \
@@ -193,6 +197,14 @@ pub(super) async fn notify_source(
         )),
     }
     Ok(())
+}
+
+/// Ends the check for a returning source, unless the leader has done so. If that fails, health names the remedy.
+async fn confirm_stop(admin: &Admin, source: &str) {
+    let related = admin.lineage().await.map(|lineage| lineage.related).unwrap_or_default();
+    if related.iter().any(|it| it.cluster == source && it.stop_unconfirmed) {
+        admin.forget_cluster(source).await.ok();
+    }
 }
 
 /// Returns the status of a migration after the cluster has accepted a request for it.

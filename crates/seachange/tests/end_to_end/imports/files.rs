@@ -218,7 +218,7 @@ async fn dry_run_fails_the_rows_that_the_import_fails() {
     let (line, directory) = (crate::binary::CommandLine::of(&cluster), tempfile::tempdir().unwrap());
     line.install("ledger-1");
     let file = directory.path().join("accounts.ndjson").display().to_string();
-    let limit = client::wire::limits::IMPORT_DRY_RUN_ROWS_MAX;
+    let limit = client::wire::ImportDryRunRequest::ROWS_MAX;
     let rows = (0..=limit).map(|id| format!("{{\"id\":\"{id}\",\"balance\":{id}}}\n"));
     std::fs::write(&file, rows.collect::<String>()).unwrap();
     let table = ["--table", "accounts", "--key", "id", "--transform"];

@@ -175,7 +175,10 @@ impl Witness<'_> {
     async fn purge(&self, side: Side) -> anyhow::Result<()> {
         let (admin, first_era) = (&self.clusters.sides[side], self.context.disruptions());
         let version = admin.app(APPLICATION).await?.in_force.context("not installed")?;
-        let has_owners = admin.level().await?.level > Feature::RequestKeys.level().0;
+        // A cutover to a cluster below that level carries no purges.
+        let other = self.clusters.sides[1 - side].level().await;
+        let level = admin.level().await?.level.min(other.map_or(0, |it| it.level));
+        let has_owners = level >= Feature::ReplyOwners.level().0;
         let acknowledged = {
             let mut model = self.model.lock();
             anyhow::ensure!(model.purges == 0, "a purge is in progress");

@@ -203,6 +203,11 @@ pub struct ImportDryRunRequest {
     pub rows: Vec<ImportRow>,
 }
 
+impl ImportDryRunRequest {
+    /// The maximum number of rows in a request.
+    pub const ROWS_MAX: usize = 100;
+}
+
 /// The response to `POST /v1/imports/dry-run`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -60,6 +60,9 @@ pub struct RelatedCluster {
     pub cluster: String,
     /// The HTTP addresses of its nodes.
     pub addresses: Vec<String>,
+    /// Whether it is related only because it has not confirmed the stop of a migration.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop_unconfirmed: bool,
     /// Whether the takeover from it is finalized, but its reverse migrations have not been stopped yet.
     pub cleanup_pending: bool,
     /// The error of the last attempt to stop them.

@@ -172,6 +172,10 @@ fn deadline(upgrade: &OpenUpgrade, application: &ApplicationInfo) -> Option<Find
 }
 
 impl OpenUpgrade {
+    pub fn is_counting(&self) -> bool {
+        matches!(self.count.progress, Progress::At(_))
+    }
+
     /// Reports a count that has not ended. The takeover waits for it before the fence.
     fn pending_count(&self, is_fenced: bool) -> Option<Finding> {
         let name = &self.change.application;
@@ -183,8 +187,8 @@ impl OpenUpgrade {
                 format!("the source has not finished counting the values that only a revert of {name} restores");
             (FindingStatus::Waiting, message)
         };
-        let is_pending = matches!(self.count.progress, Progress::At(_));
-        is_pending.then(|| Finding::new("uncounted_values", status, name, message))
+        self.is_counting()
+            .then(|| Finding::new("uncounted_values", status, name, message))
     }
 
     /// Reports the tables that have, or may have, values that only the previous layout can represent.

@@ -1,6 +1,5 @@
 //! Asks the cluster which rows of a file an import would reject.
 
-use client::wire::limits::IMPORT_DRY_RUN_ROWS_MAX;
 use client::wire::{Code, ImportDryRunRequest};
 use machine::TRANSFORM;
 
@@ -41,7 +40,7 @@ pub(super) async fn check(
             continue;
         };
         let is_full =
-            batch.locations.len() == IMPORT_DRY_RUN_ROWS_MAX || batch.bytes + encoded_bytes(&row) > BATCH_BYTES;
+            batch.locations.len() == ImportDryRunRequest::ROWS_MAX || batch.bytes + encoded_bytes(&row) > BATCH_BYTES;
         if is_full || table != batch.request.table {
             batch.send(target, found).await?;
             let spec = plan.tables.iter().find(|spec| spec.from == table);
