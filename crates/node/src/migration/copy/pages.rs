@@ -49,7 +49,10 @@ impl Copier {
             None => match self.fetch(&source, plan, request).await {
                 Ok(fetched) => fetched,
                 Err(error) => {
-                    self.survey(job, &source, reader, true).await;
+                    // An unreachable source would only delay the retry.
+                    if matches!(error, Error::Remote(client::Error::Problem(_))) {
+                        self.survey(job, &source, reader, true).await;
+                    }
                     return Err(error);
                 }
             },

@@ -57,6 +57,8 @@ struct Attempt {
     id: ChangeId,
     started: Instant,
     stalled_since: Option<Instant>,
+    /// The time since which a migration has been unable to read from the source.
+    blocked_since: Option<Instant>,
     /// The last timer that any scan has reached. Only progress beyond it restarts the time limit.
     scanned: Option<bytes::Bytes>,
     /// A client for the source cluster, which remembers the node that responds.
@@ -73,6 +75,17 @@ struct Attempt {
     outdated: Option<expiry::Outdated>,
     /// The ends of the source's streams, once its inventory has been checked after the fence.
     stream_ends: Option<Vec<streams::StreamEnd>>,
+}
+
+impl Attempt {
+    /// Fails if a migration has been blocked for `TAKEOVER_SILENCE_MAX` without interruption.
+    fn require_progress(&mut self, blocked: Option<String>, now: Instant) -> StepOutcome {
+        self.blocked_since = blocked.as_ref().map(|_| self.blocked_since.unwrap_or(now));
+        match blocked.zip(self.blocked_since) {
+            Some((reason, since)) if now - since > TAKEOVER_SILENCE_MAX => Err(StepError::Refused(reason)),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The leader's task that drives takeovers.
@@ -192,10 +205,7 @@ impl TakeoverDriver {
             plan: &takeover.plan,
             is_planned: true,
         };
-        let has_waited = self.watch.now() - attempt.started > TAKEOVER_SILENCE_MAX;
-        if let Some(reason) = fenced::blocked_migration(catalog, takeover).filter(|_| has_waited) {
-            return Err(StepError::Refused(reason));
-        }
+        attempt.require_progress(fenced::blocked_migration(catalog, takeover), self.watch.now())?;
         if !attempt.is_assessed || self.watch.now() - attempt.last_checked >= TAKEOVER_CHECK_INTERVAL {
             let inventory = assessment.inventory(source, &attempt.upgrades).await;
             let inventory = inventory.map_err(source_error)?;
@@ -383,4 +393,19 @@ fn next_feed_to_enable(catalog: &Catalog, takeover: &Takeover) -> Option<Body> {
                 on: true,
             }))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_block_fails() {
+        let (mut attempt, mut now) = (Attempt::default(), Instant::default());
+        let mut fails = |is_blocked: bool| {
+            now = now + TAKEOVER_SILENCE_MAX * 2;
+            attempt.require_progress(is_blocked.then(String::new), now).is_err()
+        };
+        assert_eq!([true, false, true, true].map(&mut fails), [false, false, false, true]);
+    }
 }
