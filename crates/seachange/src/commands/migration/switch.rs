@@ -163,7 +163,7 @@ impl SwitchArguments {
         if forced.stage == Stage::Aborted {
             super::gaps::report_held(admin).await;
             let text = "This cluster serves the copied rows and events, without the other cluster's client state.";
-            return self.cluster.print(&forced, text.to_owned());
+            return self.cluster.print(&forced, text);
         }
         wait(admin, pending.id, &self.cluster, environment).await
     }

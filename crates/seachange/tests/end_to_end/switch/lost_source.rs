@@ -38,7 +38,7 @@ async fn purge_in_the_source_keeps_copied_events() {
     at_blue.ok(&["send", "ledger", "transfer", TRANSFER]);
     at_green.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
     at_blue.ok(&["app", "remove", "ledger"]);
-    at_blue.ok(&["app", "purge", "ledger"]);
+    at_blue.ok(&["app", "purge", "ledger", "--permanent"]);
     let (source, target) = (
         admin(&blue, &environment).status().await.unwrap().cluster,
         admin(&green, &environment),
