@@ -164,11 +164,15 @@ impl Catalog {
             findings.push(loss("target_only_rows", &format!("{name}:rows"), message).with_count(count));
         }
         for (stream, progress) in plan.streams.iter().zip(&migration.streams) {
-            if position.is_none() || progress.reached != position {
+            // `reached` is only a lower bound, so a stream can always have later events.
+            findings.push(if position.is_some() && progress.reached >= position {
+                let message = format!("stream {stream} has the events of all rows, but may have later events too");
+                loss("later_events", stream, message)
+            } else {
                 let message =
                     format!("stream {stream} may lack the events of the last rows, or have events without rows");
-                findings.push(loss("stream_gap", stream, message));
-            }
+                loss("stream_gap", stream, message)
+            });
         }
         // The host sets the timers of collections again.
         if !self.is_builtin_documents(name) && (!self.has_complete_schedule(name) || position.is_none()) {
@@ -179,7 +183,7 @@ impl Catalog {
             ) {
                 (true, _) => "may not belong to its rows, and are held for review",
                 (false, true) => "are not copied",
-                (false, false) => "may not belong to its rows; timers that are due are deleted, and the others run",
+                (false, false) => "are from before the cutover, and may not belong to its rows",
             };
             findings.extend(self.schedule_losses(name, fault));
         }

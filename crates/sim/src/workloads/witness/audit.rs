@@ -21,6 +21,8 @@ pub(super) enum Loss {
     /// The rows correspond to no single state of their source.
     Rows,
     Events,
+    /// The stream has the events of all rows, and may have others.
+    LaterEvents,
     Timers,
     Calls,
     /// Stored replies may confirm commands without effects, or be missing for commands with effects.
@@ -94,7 +96,11 @@ impl Model {
         let mut ids = BTreeSet::new();
         let is_checked = |id: Id| !self.excuses(Loss::Events, id) && !self.excuses(Loss::Replies, id);
         for event in events.iter().filter(|event| is_checked(event.id)) {
-            ensure(ids.insert(event.id), APPLIED, || format!("{event:?} is repeated"))?;
+            let is_first = ids.insert(event.id);
+            if self.excuses(Loss::LaterEvents, event.id) {
+                continue;
+            }
+            ensure(is_first, APPLIED, || format!("{event:?} is repeated"))?;
             let has_order = after
                 .effects
                 .get(event.id as usize)

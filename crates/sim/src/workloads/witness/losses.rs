@@ -101,6 +101,7 @@ impl Witness<'_> {
         for finding in &findings {
             model.may_split_transactions |= ["topics:records", "client-state"].contains(&finding.name.as_str());
             match finding.name.strip_prefix(APPLICATION) {
+                _ if finding.name == EVENTS && finding.code == "later_events" => model.report(Loss::LaterEvents),
                 _ if finding.name == EVENTS => model.report(Loss::Events),
                 Some("" | ":rows") => model.report(Loss::Rows),
                 Some(":timers") => model.report(Loss::Timers),

@@ -53,6 +53,29 @@ fn losses(shop: &Shop, source: &Shop) -> Vec<String> {
 }
 
 #[test]
+fn stream_is_listed_at_any_position() {
+    let clusters = following([LEVEL_MAX; 2]);
+    let (source, position) = (
+        clusters.serving.catalog().cluster.id,
+        clusters.serving.run.machine.applied(),
+    );
+    for (reached, code) in [(Index(1), "stream_gap"), (position, "later_events")] {
+        let mut catalog = clusters.following.catalog().clone();
+        let id = catalog.migrations().next().unwrap().0;
+        let crate::Subject::Migration(migration) = &mut catalog.changes.get_mut(&id).unwrap().subject else {
+            unreachable!()
+        };
+        migration.plan.streams = vec!["notes.events".into()];
+        migration.streams = vec![crate::StreamProgress {
+            reached: Some(reached),
+            imported: 1,
+        }];
+        let listed = catalog.gaps(source).into_iter().find(|it| it.name == "notes.events");
+        assert_eq!(listed.unwrap().code, code);
+    }
+}
+
+#[test]
 fn stopped_migration_holds_only_copied_timers() {
     for (action, expected) in [
         (TimerAction::ResumeHeld, &["kept", "new"][..]),
