@@ -1,6 +1,7 @@
 //! Reads the pages of a verified migration from the source's journal, and proposes them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::Admin;
 use client::wire::ServedBy;
@@ -18,7 +19,7 @@ use crate::metrics::debug_log::CHANGE;
 use crate::migration::Error;
 
 /// The time within which a source must confirm a stop. After that, the operator may have moved its clients to this cluster.
-const CONFIRMATION_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(2);
+const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A page, with the request for it.
 pub(super) struct Fetched {
@@ -155,7 +156,7 @@ impl Copier {
         }
         for (change, plan) in ended {
             if catalog.awaits_stop_confirmation(plan.cluster) {
-                self.confirm_stop(&plan).await;
+                self.confirm_stop(catalog, change, &plan).await;
             }
             let is_alike =
                 |other: &PlanMigration| (other.cluster, &other.application) == (plan.cluster, &plan.application);
@@ -177,12 +178,16 @@ impl Copier {
     }
 
     /// Records that the source of a stopped migration is not lost, if it responds in time.
-    async fn confirm_stop(&self, plan: &PlanMigration) {
+    async fn confirm_stop(&self, catalog: &Catalog, change: ChangeId, plan: &PlanMigration) {
+        let (environment, cluster) = (&self.watch.environment, plan.cluster);
+        // A read from a lost source delays this task, so the time counts from the entry that stopped the migration.
+        let stop = catalog.changes.get(&change).and_then(|it| it.history.last());
+        let elapsed_ms = stop.map_or(u64::MAX, |it| environment.clock.wall_ms().saturating_sub(it.time.0));
+        let Some(remaining) = CONFIRMATION_TIME_MAX.checked_sub(Duration::from_millis(elapsed_ms)) else {
+            return;
+        };
         let responds = async { self.remote.connect(&plan.from).await.ok()?.handover().await.ok() };
-        let (cluster, response) = (
-            plan.cluster,
-            timeout(&self.watch.environment, CONFIRMATION_TIME_MAX, responds).await,
-        );
+        let response = timeout(environment, remaining, responds).await;
         if response.ok().flatten().is_some_and(|it| it.cluster == cluster.name()) {
             self.propose_batch(Body::StepLineage(LineageStep::ConfirmStop { cluster }))
                 .await;
