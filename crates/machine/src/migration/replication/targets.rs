@@ -157,17 +157,19 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Fails if the operator's program has produced a row that the application cannot read.
+    /// Fails if the application cannot read a row that the operator's program has produced, or that an earlier version
+    /// has written.
     ///
-    /// Other unreadable rows are only reported. A copy can be unreadable in the source too, a part or a lookup can be
-    /// incomplete until other rows arrive, and a reverse migration must stay ready for a revert.
+    /// Other unreadable rows are only reported. The same version cannot read them in the source either, a part or a
+    /// lookup can be incomplete until other rows arrive, and a reverse migration must stay ready for a revert.
     fn require_readable(&mut self, claim: &Claim) -> Result<(), Fault> {
         let (pass, position, id) = (self.pass, claim.position, &claim.output.row);
         let mapping = &pass.state.mapping;
+        let is_upgrade = pass.state.versions.is_some_and(|(source, own)| source < own);
         if pass.is_reverse()
             || claim.mapped.patch.is_some()
             || !mapping.rules(position).lookups.is_empty()
-            || mapping.changes_only_layout(&pass.plan.tables[position], position)
+            || mapping.changes_only_layout(&pass.plan.tables[position], position) && !is_upgrade
         {
             return Ok(());
         }

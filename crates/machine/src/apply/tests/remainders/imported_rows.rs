@@ -82,6 +82,7 @@ fn feed_migration_reports_unreadable_rows() {
 fn unreadable_copies_are_reported_until_repaired() {
     for (level, expected) in [(Level(4), 0), (LEVEL_MAX, 1)] {
         let mut clusters = clusters(level, [&plain(), &numbered()]);
+        clusters.serving.upgrade(&plain());
         clusters.serving.put("items", "scanned", json!({}));
         clusters.catch_up();
         assert_eq!(unreadable(&clusters.following), expected);
@@ -93,6 +94,14 @@ fn unreadable_copies_are_reported_until_repaired() {
         clusters.catch_up();
         assert!(clusters.following.catalog().background_checks.is_empty());
     }
+}
+
+#[test]
+fn unreadable_row_of_an_earlier_version_fails() {
+    let mut clusters = clusters(LEVEL_MAX, [&plain(), &numbered()]);
+    clusters.serving.put("items", "a", json!({}));
+    assert_eq!(clusters.skip_stuck_row(), "a");
+    assert_eq!(clusters.following.rows("items"), json!({}));
 }
 
 #[test]
