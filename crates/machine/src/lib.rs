@@ -67,7 +67,7 @@ pub use change::model::blocker::{Blocker, BlockerKind};
 pub use change::model::history::{ChangeEvent, ChangeEventKind, Trigger};
 pub use change::model::record::{Change, Raise, Readiness, Stage, Subject, Upgrade};
 pub use command::timers::version::{TIMER_VERSION_PREFIX, timer_command};
-pub use command::transform::{TransformError, compiles, transform};
+pub use command::transform::{TransformError, compiles, transform, transform_row};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::callers::Attributed;
 pub use log::entry::join::JoinNode;

@@ -67,20 +67,50 @@ pub fn compile(transform: &ApplicationVersion, registry: &Registry, contract: &C
     contract.programs().map(&mut compile).collect()
 }
 
-/// Compiles each program of a contract with the built-in module, for use before [`TRANSFORM`] is installed. This first
-/// compiles the module itself, which takes about a second of CPU time.
+/// Compiles each program of a contract with the built-in module, for use before [`TRANSFORM`] is installed.
 #[must_use]
 pub fn compile_with_builtin(contract: &Contract) -> Compiled {
-    let transform = ApplicationVersion {
-        manifest: manifest(),
-        code: code(),
-    };
-    let registry = Registry::new(Vec::new());
-    match registry.prepare(&transform.manifest, &transform.code, Some(MODULE)) {
-        Ok(_) => compile(&transform, &registry, contract),
-        Err(error) => {
-            let untried = || Err(TransformError::Stop(Stop::Park(error.to_string())));
+    match Builtin::load() {
+        Ok(Builtin { version, registry }) => compile(&version, &registry, contract),
+        Err(reason) => {
+            let untried = || Err(TransformError::Stop(Stop::Park(reason.clone())));
             contract.programs().map(|(what, _)| (what, untried())).collect()
+        }
+    }
+}
+
+/// The built-in module, loaded outside a cluster.
+#[non_exhaustive]
+pub struct Builtin {
+    version: ApplicationVersion,
+    registry: Registry,
+}
+
+impl Builtin {
+    /// Compiles the module, which takes about a second of CPU time.
+    ///
+    /// # Errors
+    /// Returns the reason why this machine cannot run the module.
+    pub fn load() -> Result<Builtin, String> {
+        let version = ApplicationVersion {
+            manifest: manifest(),
+            code: code(),
+        };
+        let registry = Registry::new(Vec::new());
+        let prepared = registry.prepare(&version.manifest, &version.code, Some(MODULE));
+        prepared.map_err(|error| error.to_string())?;
+        Ok(Builtin { version, registry })
+    }
+
+    /// Runs the program of an import on a row. Returns `None` if the program filters the row out.
+    ///
+    /// # Errors
+    /// Returns the reason why the program failed.
+    pub fn run(&self, program: &str, key: &[u8], document: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match machine::transform_row(&self.version, &mut self.registry.host(), program, (key, document)) {
+            Ok(output) => Ok(output.map(Vec::from)),
+            Err(TransformError::Failed(failure)) => Err(reason(failure.to_string())),
+            Err(TransformError::Stop(stop)) => Err(format!("the program cannot run on this machine: {stop:?}")),
         }
     }
 }

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 use super::buffer::NoContext;
+use super::move_groups::program_input;
+use crate::tables::model::json::{self, Items};
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Misuse, Stop, TRANSFORM, TransformFailure, Trap, limits,
 };
@@ -56,6 +58,32 @@ pub fn transform(
         Ok(CallOutcome::Trapped(trap)) => Err(TransformError::Failed(trap.into())),
         Err(error) => Err(TransformError::Stop(error.into())),
     }
+}
+
+/// Runs the program of an import on a row. Returns `None` if the program filters the row out.
+///
+/// # Errors
+/// See [`TransformError`].
+pub fn transform_row(
+    version: &ApplicationVersion,
+    applications: &mut dyn Applications,
+    program: &str,
+    (key, document): (&[u8], &[u8]),
+) -> Result<Option<Bytes>, TransformError> {
+    let input = program_input(key, Some(document), None);
+    let input = input.ok_or_else(|| TransformError::message("the key is not UTF-8, or the document is not JSON"))?;
+    let array = transform(version, applications, &collecting(program), &input)?;
+    match Vec::from_iter(Items::of(array.trim_ascii()).map(|item| json::value(item.value)))[..] {
+        [] | [b"null"] => Ok(None),
+        [output] => Ok(Some(array.slice_ref(output))),
+        _ => Err(TransformError::message("the program has several outputs")),
+    }
+}
+
+/// Returns a program that outputs an array of the outputs of `program`, because the transform application requires
+/// exactly one result. The newline ends a trailing comment.
+pub(super) fn collecting(program: &str) -> String {
+    format!("[{program}\n]")
 }
 
 /// Checks that a program compiles, by running it on an empty object. Runtime failures on that input are ignored.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Imports, RowName};
 use crate::command::move_groups::program_input;
+use crate::command::transform::collecting;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{MappedTable, Patch};
 use crate::tables::model::json::{self, Items};
@@ -148,8 +149,7 @@ impl Imports<'_> {
 
     /// Returns all outputs of a program.
     fn outputs(&mut self, name: RowName<'_>, program: &str, input: &[u8]) -> Result<Vec<Bytes>, Misuse> {
-        // The transform application requires exactly one result. The newline ends a trailing comment.
-        let array = self.run_jq(name, &format!("[{program}\n]"), input)?;
+        let array = self.run_jq(name, &collecting(program), input)?;
         let items = Items::of(array.trim_ascii());
         Ok(items.map(|item| array.slice_ref(json::value(item.value))).collect())
     }

@@ -222,18 +222,17 @@ async fn dry_run_fails_the_rows_that_the_import_fails() {
     let rows = (0..=limit).map(|id| format!("{{\"id\":\"{id}\",\"balance\":{id}}}\n"));
     std::fs::write(&file, rows.collect::<String>()).unwrap();
     let table = ["--table", "accounts", "--key", "id", "--transform"];
-    line.ok(&import(&file, "ledger", &[&table[..], &["null"]].concat()));
-    let program = format!("if .document.balance == {limit} then error(\"last\") else .document end");
-    let found = line.run_json(&import(
-        &file,
-        "ledger",
-        &[&table[..], &[&program, "--dry-run"]].concat(),
-    ));
-    assert_eq!(
-        (found.code, found.json()["invalid"].as_u64()),
-        (1, Some(1)),
-        "{found:?}"
+    let program = format!(
+        ".document | if .balance == {limit} then error(\"last\") elif .balance == 1 then ., . else select(.balance > 0) end"
     );
+    let dry_run = [&table[..], &[&program, "--dry-run"]].concat();
+    // The first import installs the application that runs programs.
+    for _ in 0..2 {
+        let found = line.run_json(&import(&file, "ledger", &dry_run));
+        let invalid = found.json()["invalid"].as_u64();
+        assert_eq!((found.code, invalid), (1, Some(2)), "{found:?}");
+        line.ok(&import(&file, "ledger", &[&table[..], &["null"]].concat()));
+    }
 
     let admin = client::Admin::new(environment, client::Options::new(cluster.addresses())).unwrap();
     let mut request = client::wire::ImportDryRunRequest::default();

@@ -1,6 +1,7 @@
 //! Asks the cluster which rows of a file an import would reject.
 
 use client::wire::{Code, ImportDryRunRequest};
+use host::transform::Builtin;
 use machine::TRANSFORM;
 
 use super::super::export::line::Line;
@@ -30,27 +31,49 @@ pub(super) async fn check(
         output::progress(format!("note: the cluster has not checked the rows, because {reason}"));
         return Ok(());
     }
+    let builtin = missing_transform(target).await?;
     let (mut batch, mut lines, plan) = (Batch::default(), file.lines()?, target.plan());
     batch.request.application = plan.application;
     while let Some((position, line)) = lines.next_line()? {
         let Line::Row { table, row } = line else {
             continue;
         };
-        let Some((table, row)) = selection.route(table, row) else {
+        let Some((table, mut row)) = selection.route(table, row) else {
             continue;
         };
+        let spec = plan.tables.iter().find(|spec| spec.from == table);
+        let (mut program, location) = (spec.and_then(|it| it.program.as_ref()), lines.location(position));
+        if let Some(builtin) = &builtin
+            && let Some((program, document)) = program.take().zip(row.document.as_ref())
+        {
+            match builtin.run(program, &row.key, document) {
+                Ok(output) => (row.document, row.shape) = (output.map(Into::into), None),
+                Err(reason) => {
+                    found.reject(format!("{location}: {}", output::one_line(&reason)));
+                    continue;
+                }
+            }
+        }
         let is_full =
             batch.locations.len() == ImportDryRunRequest::ROWS_MAX || batch.bytes + encoded_bytes(&row) > BATCH_BYTES;
         if is_full || table != batch.request.table {
             batch.send(target, found).await?;
-            let spec = plan.tables.iter().find(|spec| spec.from == table);
-            (batch.request.program, batch.request.table) = (spec.and_then(|it| it.program.clone()), table);
+            (batch.request.program, batch.request.table) = (program.cloned(), table);
         }
         batch.bytes += encoded_bytes(&row);
         batch.request.rows.push(row);
-        batch.locations.push(lines.location(position).to_string());
+        batch.locations.push(location.to_string());
     }
     batch.send(target, found).await
+}
+
+/// Returns the module that runs the import's program, if no earlier import has installed it in the cluster.
+async fn missing_transform(target: &Target<'_>) -> anyhow::Result<Option<Builtin>> {
+    let mut installed = target.admin.apps().await?.apps.into_iter();
+    if target.arguments.transform.is_none() || installed.any(|it| it.name == TRANSFORM && it.in_force.is_some()) {
+        return Ok(None);
+    }
+    Builtin::load().map(Some).map_err(anyhow::Error::msg)
 }
 
 /// Returns the reason why the cluster cannot check the rows, if there is one.
@@ -58,16 +81,6 @@ async fn obstacle(target: &Target<'_>) -> anyhow::Result<Option<&'static str>> {
     let (admin, arguments) = (target.admin, target.arguments);
     if arguments.as_command.is_some() {
         return Ok(Some("a dry run sends no commands"));
-    }
-    let applications = admin.apps().await?.apps;
-    if arguments.transform.is_some()
-        && !applications
-            .iter()
-            .any(|it| it.name == TRANSFORM && it.in_force.is_some())
-    {
-        return Ok(Some(
-            "the first import with --transform has yet to install the application transform",
-        ));
     }
     // A node that has the route rejects this request with another code.
     let probe = admin.check_import(&ImportDryRunRequest::default()).await;
