@@ -23,7 +23,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     NotLeading(#[from] NotLeading),
     /// A request to the other cluster failed.
-    #[error(transparent)]
+    #[error("{}", describe_remote(.0))]
     Remote(#[from] client::Error),
     /// This cluster did not accept an entry.
     #[error(transparent)]
@@ -35,6 +35,14 @@ pub(crate) enum Error {
     /// The state of one of the clusters does not allow the step. The message explains it to the operator.
     #[error("{0}")]
     Blocked(String),
+}
+
+/// Omits the client's verdict on its own request, which an operator would apply to the command that shows the message.
+fn describe_remote(error: &client::Error) -> String {
+    match error {
+        client::Error::Unavailable(reason) => format!("the other cluster is unavailable: {reason}"),
+        error => error.to_string(),
+    }
 }
 
 impl Error {

@@ -45,9 +45,9 @@ enum StepError {
     Lifted(String),
 }
 
-impl<E: std::error::Error> From<E> for StepError {
+impl<E: Into<super::Error>> From<E> for StepError {
     fn from(error: E) -> StepError {
-        StepError::Stalled(error.to_string())
+        StepError::Stalled(error.into().to_string())
     }
 }
 

@@ -389,6 +389,9 @@ impl ReopenArguments {
             admin.reopen(&ReopenRequest::default()).await?
         };
         super::gaps::report_held(&admin).await;
+        if admin.call_summary().await.is_ok_and(|calls| calls.paused) {
+            output::progress("note: calls to other systems are paused until you run `seachange call resume`");
+        }
         let pause = machine::Setting::IdempotencyKeysPaused.name();
         if admin
             .settings()

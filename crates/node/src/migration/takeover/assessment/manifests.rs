@@ -69,9 +69,12 @@ fn pending_change(catalog: &Catalog, application: &ApplicationInfo) -> Option<Fi
     let newest = application.versions.iter().map(|it| Version(it.manifest.version)).max();
     // Each cluster numbers the versions of the built-in application itself.
     (catalog.is_builtin_documents(name) || own < newest).then(|| {
-        let message = format!(
-            "change {change} of {name} is in progress at the source. Wait until it has ended or abort it, and try again"
-        );
+        let remedy = if application.reversible == Some(change) {
+            "Revert it there, or make the same change at the destination"
+        } else {
+            "Wait until it has ended or abort it"
+        };
+        let message = format!("change {change} of {name} is in progress at the source. {remedy}, and try again");
         Finding::new("pending_change", FindingStatus::Blocked, name, message)
     })
 }
