@@ -495,7 +495,7 @@ impl Run {
             trace_text: text,
             simulated: self.world.now(),
             steps: self.world.steps(),
-            acknowledged: self.shared.history.lock().acknowledged,
+            acknowledged: self.shared.history.lock().acknowledged + self.workloads.witnessed(),
             acted: std::mem::take(&mut self.acted),
             overlaps: std::mem::take(&mut self.overlaps),
             outcomes: self.workloads.outcomes(),

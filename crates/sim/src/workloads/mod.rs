@@ -370,6 +370,13 @@ impl Workloads {
         self.witness()?.lock().destroyed
     }
 
+    /// Returns the number of acknowledgements that the clients of the witness workload have received.
+    #[must_use]
+    pub fn witnessed(&self) -> u64 {
+        // The workload also counts its own start.
+        self.witness().map_or(0, |it| it.lock().completed.saturating_sub(1))
+    }
+
     /// Returns the procedures with which the witness workload has made a cluster serve.
     #[must_use]
     pub fn outcomes(&self) -> Vec<&'static str> {
