@@ -67,7 +67,7 @@ impl Machine {
             world.converter,
             pass.time,
         ));
-        let written = match write_rows(&mut imports, name, rows) {
+        let written = match write_rows(&mut imports, name, rows, pass.is_upgrade()) {
             Ok(Some(written)) => written,
             Ok(None) | Err(Misuse::Failed(_)) => return Ok(false),
             Err(Misuse::Stop(stop)) => return Err(stop),
@@ -133,10 +133,18 @@ struct Written {
 }
 
 /// Buffers the rows and their index entries. Returns `None` if they add a duplicate to a unique index.
-fn write_rows(imports: &mut Imports<'_>, table: &str, rows: &[(Bytes, SourceRow)]) -> Result<Option<Written>, Misuse> {
+fn write_rows(
+    imports: &mut Imports<'_>,
+    table: &str,
+    rows: &[(Bytes, SourceRow)],
+    is_upgrade: bool,
+) -> Result<Option<Written>, Misuse> {
     let (mut hashes, mut converted) = (Vec::with_capacity(rows.len()), 0);
     for (key, row) in rows {
         let stored = imports.put_image(table, key, &row.image)?;
+        if is_upgrade {
+            imports.require_readable_image(table, key, &stored)?;
+        }
         if stored.shape != row.image.shape {
             imports.retain_original(table, key, row.image.shape, Some(&row.image.document))?;
         }

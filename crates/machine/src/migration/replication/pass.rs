@@ -61,6 +61,11 @@ impl Pass<'_> {
         self.origin.is_reverse
     }
 
+    /// Returns whether a forward migration copies the rows of an earlier version.
+    pub(super) fn is_upgrade(&self) -> bool {
+        !self.is_reverse() && self.state.versions.is_some_and(|(source, own)| source < own)
+    }
+
     /// Returns whether local rows can have records. A reverse migration records only the rows whose main part is missing
     /// or has expired.
     pub(super) fn has_records(&self) -> bool {

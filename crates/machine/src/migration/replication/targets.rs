@@ -165,11 +165,10 @@ impl Batch<'_> {
     fn require_readable(&mut self, claim: &Claim) -> Result<(), Fault> {
         let (pass, position, id) = (self.pass, claim.position, &claim.output.row);
         let mapping = &pass.state.mapping;
-        let is_upgrade = pass.state.versions.is_some_and(|(source, own)| source < own);
         if pass.is_reverse()
             || claim.mapped.patch.is_some()
             || !mapping.rules(position).lookups.is_empty()
-            || mapping.changes_only_layout(&pass.plan.tables[position], position) && !is_upgrade
+            || mapping.changes_only_layout(&pass.plan.tables[position], position) && !pass.is_upgrade()
         {
             return Ok(());
         }

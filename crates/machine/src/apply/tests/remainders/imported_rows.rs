@@ -99,8 +99,11 @@ fn unreadable_copies_are_reported_until_repaired() {
 #[test]
 fn unreadable_row_of_an_earlier_version_fails() {
     let mut clusters = clusters(LEVEL_MAX, [&plain(), &numbered()]);
-    clusters.serving.put("items", "a", json!({}));
-    assert_eq!(clusters.skip_stuck_row(), "a");
+    for key in ["scanned", "followed"] {
+        clusters.serving.put("items", key, json!({}));
+        assert_eq!(clusters.skip_stuck_row(), key);
+        clusters.catch_up();
+    }
     assert_eq!(clusters.following.rows("items"), json!({}));
 }
 
