@@ -163,6 +163,18 @@ impl Catalog {
             let message = format!("rows of table {name}.{table} that the source lacks, and may have deleted: {count}");
             findings.push(loss("target_only_rows", &format!("{name}:rows"), message).with_count(count));
         }
+        // A move in the source looks like a dropped table, whose copies are deleted.
+        let state = self
+            .replications
+            .get(&id)
+            .filter(|it| it.versions.is_some() && position.is_some());
+        for (spec, source) in plan.tables.iter().zip(state.iter().flat_map(|it| &it.sources)) {
+            if source.since.is_none() && plan.since.is_none() && !self.is_builtin_documents(name) {
+                let table = &spec.from;
+                let message = format!("the source has moved or dropped table {name}.{table}, and its rows are missing");
+                findings.push(loss("removed_table", &format!("{name}:rows"), message));
+            }
+        }
         for (stream, progress) in plan.streams.iter().zip(&migration.streams) {
             // `reached` is only a lower bound, so a stream can always have later events.
             findings.push(if position.is_some() && progress.reached >= position {

@@ -28,6 +28,10 @@ use model::import::{
     ControlMigration, Migration, MigrationTable, PendingImport, PlanMigration, StreamProgress, TableProgress,
 };
 
+/// The problem of a migration whose source has another log history than before.
+pub const RECOVERED_SOURCE: &str = "the source has been recovered, and may have lost rows that were already copied; to make \
+                                    this cluster match it, run `seachange migrate resume ID --accept-restored-source`";
+
 /// Plans a migration, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigration) -> Decision {
     if let Err(reason) = check::check(catalog, &plan) {

@@ -9,7 +9,7 @@ use crate::migration::model::journal::{
 };
 use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::{Origin, Replication, ReplicationVerdict};
-use crate::{Catalog, ChangeId, Migration, MigrationTable, MoveProgram, Subject, TableId, Version, limits};
+use crate::{Catalog, ChangeId, Feature, Migration, MigrationTable, MoveProgram, Subject, TableId, Version, limits};
 
 /// A verified migration that is in progress.
 #[derive(Clone, Copy)]
@@ -224,6 +224,15 @@ impl Running<'_> {
         self.previous_versions(page) != self.versions(page) && self.has_upgrades()
     }
 
+    /// Returns whether the source has reverted to an earlier shape. Its rows then have values that this cluster lacks
+    /// if they arrived in the later shape.
+    fn has_restored_values(self, position: usize, table: Option<&SourceTable>) -> bool {
+        let shapes = self.state.sources[position].shape.zip(table.map(|table| table.shape));
+        self.catalog.has(Feature::SourceObservations)
+            && shapes.is_some_and(|(before, now)| now < before)
+            && self.can_rescan(position)
+    }
+
     /// Returns whether an upgrade of a reverse migration's source has replaced or removed a table. A scan would then
     /// read rows in a layout for which the mapping was not built.
     fn has_source_moved(self, position: usize, page: &SourcePage) -> bool {
@@ -272,7 +281,7 @@ impl Running<'_> {
         let mut is_restarted = false;
         for (position, (source, table)) in state.sources.iter_mut().zip(&page.tables).enumerate() {
             let table = table.as_ref();
-            if maps_again || self.is_discontinuous(position, table) {
+            if maps_again || self.has_restored_values(position, table) || self.is_discontinuous(position, table) {
                 is_restarted |= source.scan != Some(Bytes::new());
                 source.restart(is_reverse);
             } else if is_reverse && table.is_none() {
@@ -311,11 +320,7 @@ impl Running<'_> {
             ));
         }
         if page.next.history != state.options.source_history && !state.accepts_history {
-            return Err(
-                "the source has been recovered, and may have lost rows that were already copied; to make \
-                        this cluster match it, run `seachange migrate resume ID --accept-restored-source`"
-                    .to_owned(),
-            );
+            return Err(crate::migration::RECOVERED_SOURCE.to_owned());
         }
         let advice = self.advice();
         match page.status {

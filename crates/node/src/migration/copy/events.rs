@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use client::Admin;
 use client::wire::StreamRecord;
+use machine::migration::model::journal::PageStatus;
 use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs, TrimStreams};
 use tracing::debug;
 
@@ -12,15 +13,38 @@ use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
 use crate::metrics::debug_log::CHANGE;
 use crate::migration::Error;
 
-/// Returns whether the source still runs a migration's application after entry `index`. A purge empties the streams too,
-/// but this cluster keeps its rows, and must keep their events.
-async fn is_in_service(source: &Admin, job: Job<'_>, index: Index) -> Result<bool, Error> {
-    let listed = source.apps().await.map_err(describe_error)?;
-    let mut applications = listed.apps.iter().filter(|it| it.in_force.is_some());
-    Ok(listed.index >= index.0 && applications.any(|it| it.name == job.migration.plan.application))
-}
-
 impl Copier {
+    /// Returns whether the source has not purged a migration's application up to entry `index`. A purge empties the
+    /// streams too, but this cluster keeps its rows, and must keep their events.
+    async fn is_unpurged(&self, source: &Admin, job: Job<'_>, index: Index) -> Result<bool, Error> {
+        // The application may have been installed again, but its journal has not.
+        match self.probe(source, job).await {
+            Ok(Some(page)) => return Ok(page.status == PageStatus::Continuous),
+            Ok(None) => {}
+            Err(_) => return Ok(false),
+        }
+        let listed = source.apps().await.map_err(describe_error)?;
+        let mut applications = listed.apps.iter().filter(|it| it.in_force.is_some());
+        Ok(listed.index >= index.0 && applications.any(|it| it.name == job.migration.plan.application))
+    }
+
+    /// Fails if the source has been recovered or restored. Its streams then continue with other events, and a client
+    /// reconnects without noticing that.
+    async fn require_same_history(&self, source: &Admin, job: Job<'_>) -> Result<(), Error> {
+        // The takeover notices a change after the fence, and another request would lengthen its pause.
+        let Some(state) = job.replication.filter(|_| job.fence.is_none()) else {
+            return Ok(());
+        };
+        let history = match self.probe(source, job).await? {
+            Some(page) => page.next.history,
+            None => source.journals().await?.history,
+        };
+        if history != state.options.source_history {
+            return Err(Error::Blocked(machine::migration::RECOVERED_SOURCE.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
     pub(super) async fn copy_events(&self, job: Job<'_>, reader: &mut Reader) -> Result<usize, Error> {
         let source = self.connect_source(job.migration, reader).await?;
@@ -37,7 +61,8 @@ impl Copier {
             let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
             // Until its first batch, the local stream may not be a copy.
             let is_copy = progress.reached.is_some() || progress.imported > 0;
-            if is_copy && local.start.0 < start.min(local.end.0) && is_in_service(&source, job, as_of).await? {
+            if is_copy && local.start.0 < start.min(local.end.0) && self.is_unpurged(&source, job, as_of).await? {
+                self.require_same_history(&source, job).await?;
                 let starts = [(name.clone(), Offset(start).min(local.end))].into_iter().collect();
                 self.propose_batch(Body::TrimStreams(TrimStreams { starts })).await;
             }
@@ -55,7 +80,9 @@ impl Copier {
                 continue;
             }
             // A migration that replicates back from a successor continues the same stream, so it needs no check.
-            if progress.imported == 0 && job.migration.plan.since.is_none() {
+            // Otherwise each reader checks again, because the operator may have accepted a recovered source.
+            let is_trimmed = progress.imported > 0 && local.end.0 < start;
+            if job.migration.plan.since.is_none() && !is_trimmed && reader.checked_streams.insert(position) {
                 self.check_prefix(&source, name, local, known).await?;
             }
             let (from, events) = match local.end.0 {
@@ -64,6 +91,9 @@ impl Copier {
                 from if is_caught_up => (from, Vec::new()),
                 from => (from, read(&source, name, from).await?),
             };
+            if !is_caught_up {
+                self.require_same_history(&source, job).await?;
+            }
             let reached = (from + events.len() as u64 >= end).then_some(as_of);
             let count = events.len();
             debug!(target: CHANGE, change = %job.id, stream = name, from, count, "proposing copied events");

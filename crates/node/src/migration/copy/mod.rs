@@ -6,7 +6,7 @@ mod lag;
 mod pages;
 mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,6 +64,8 @@ struct Reader {
     due: Instant,
     /// Position of the stream that was read last, for round-robin scheduling.
     turn: usize,
+    /// The positions of the streams whose local events have been compared with the source's.
+    checked_streams: BTreeSet<usize>,
     /// Whether the log may record a problem that a successful read must clear.
     has_error: bool,
 }

@@ -52,15 +52,13 @@ impl Copier {
                 Err(error) => {
                     // An unreachable source would only delay the retry.
                     if matches!(error, Error::Remote(client::Error::Problem(_))) {
-                        self.survey(job, &source, reader, true).await;
+                        self.survey(job, &source, reader, None).await.ok();
                     }
                     return Err(error);
                 }
             },
         };
-        // A forward migration starts a new journal, and scans again.
-        let has_journal = fetched.page.status != PageStatus::UnknownReader || plan.since.is_none();
-        self.survey(job, &source, reader, has_journal).await;
+        self.survey(job, &source, reader, Some(&fetched.page)).await?;
         let Fetched {
             request,
             requested_at,
@@ -118,6 +116,14 @@ impl Copier {
             requested_at,
             page,
         })
+    }
+
+    /// Reads a minimal page, which shows the state of the source's journal. Returns `None` if no page is due.
+    pub(super) async fn probe(&self, source: &Admin, job: Job<'_>) -> Result<Option<SourcePage>, Error> {
+        match job.catalog.page_request(job.id, 1) {
+            Some(request) => Ok(Some(self.fetch(source, &job.migration.plan, request).await?.page)),
+            None => Ok(None),
+        }
     }
 
     /// Records the lag if the migration is consistent with the page that was requested at `requested_at`.

@@ -58,6 +58,23 @@ async fn purge_in_the_source_keeps_copied_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn move_in_the_source_keeps_copied_rows() {
+    let (blue, green, environment) = ledgers(1, 1).await;
+    let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
+    let id = at_green.json(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"])["id"].as_u64();
+    let renamed = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
+        let manifest = manifest.replacen("version = 1\n", "version = 2\n", 1);
+        manifest.replace("accounts", "wallets") + "\n[[moves]]\nfrom = 'accounts'\nto = 'wallets'\n"
+    });
+    at_blue.ok(&["app", "upgrade", "ledger", &renamed.path().display().to_string()]);
+    let target = admin(&green, &environment);
+    let is_blocked = async || target.migration_status(id.unwrap()).await.unwrap().trouble.is_some();
+    wait_until(&environment, is_blocked).await;
+    at_green.ok(&["migrate", "stop", &id.unwrap().to_string()]);
+    assert_eq!(super::balance(&at_green, "alan"), super::BALANCE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reopening_names_changed_collections() {
     let ((blue, environment), (mut green, _)) = (cluster(1).await, cluster(1).await);
     let (at_blue, at_green, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);

@@ -485,3 +485,17 @@ fn rows_that_arrive_after_an_upgrade_are_recorded() {
         );
     }
 }
+
+#[test]
+fn revert_in_the_source_delivers_late_values() {
+    let mut clusters = switched(&first(), &first());
+    clusters.catch_up();
+    clusters.serving.put("orders", "a", old("held", 1, 7));
+    clusters.serving.upgrade(&reshaped());
+    clusters.following.upgrade(&reshaped());
+    clusters.catch_up();
+    clusters.serving.revert();
+    clusters.catch_up();
+    clusters.following.revert();
+    assert_eq!(clusters.following.rows("orders")["a"], old("held", 1, 7));
+}

@@ -230,3 +230,14 @@ fn copy_of_a_postponed_timer_runs() {
     resolve(&mut clusters.following, TimerAction::ResumeHeld);
     assert_eq!(fired(&mut clusters.following, 61_000), ["cancelled", "kept"]);
 }
+
+#[test]
+fn table_that_the_source_moved_is_listed() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    let rename = table_move("orders", "sales", programs("", ""), programs("", ""));
+    clusters
+        .serving
+        .upgrade(&Layout::new(&[table("sales", 1, &[])], &[rename]));
+    clusters.catch_up();
+    assert_eq!(losses(&clusters.following, &clusters.serving), ["notes:rows"]);
+}
