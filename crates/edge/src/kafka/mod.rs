@@ -52,7 +52,7 @@ use self::redirect::SuccessorBrokers;
 use self::topic_ids::TopicNames;
 use crate::authenticator::{Authenticator, TransportInfo};
 use crate::limits::{CATCH_UP_TIME_MAX, Limits, REROUTE_PAUSE};
-use crate::routing::access_cutover;
+use crate::routing::cutover_guard;
 use crate::server::connection::KafkaBackend;
 use crate::server::error::ConnectionError;
 use crate::server::stop::Stop;
@@ -190,7 +190,7 @@ impl Broker {
 
     /// Proposes an entry, either locally or through `leader`. Clients retry on each of the returned errors.
     async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, KafkaError> {
-        let is_guarded = access_cutover::applies_to(&body);
+        let is_guarded = cutover_guard::applies_to(&body, &self.cluster.catalog());
         let proposal = async {
             if leader == self.node {
                 return self.cluster.propose(body).await;
@@ -203,7 +203,7 @@ impl Broker {
         };
         let proposed = async {
             if is_guarded {
-                access_cutover::guard(&self.environment, &*self.cluster, proposal).await
+                cutover_guard::guard(&self.environment, &*self.cluster, proposal).await
             } else {
                 proposal.await
             }

@@ -1,6 +1,6 @@
 //! Routes writes to the leader, and proxies requests to another cluster.
 
-pub(crate) mod access_cutover;
+pub(crate) mod cutover_guard;
 pub(crate) mod cutover_redirect;
 pub(crate) mod forward;
 pub(crate) mod proxy;

@@ -21,7 +21,7 @@ use crate::codes::{self, ApiError};
 use crate::http::media::Media;
 use crate::http::{index_of, media};
 use crate::limits::{self, DOCUMENT_BODY_BYTES_MAX, Limits};
-use crate::routing::access_cutover;
+use crate::routing::cutover_guard;
 use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed, Router};
 use crate::server::stop::Stop;
@@ -149,8 +149,8 @@ impl Api {
                 body.clone()
             };
             let proposal = self.router.propose(&work, &body);
-            if access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
-                access_cutover::guard(&self.environment, &*self.cluster, proposal).await
+            if cutover_guard::applies_to(&body, &self.cluster.catalog()) && !work.request.targets_this_cluster {
+                cutover_guard::guard(&self.environment, &*self.cluster, proposal).await
             } else {
                 proposal.await
             }

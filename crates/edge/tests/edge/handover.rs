@@ -116,18 +116,23 @@ async fn unconfirmed_refusal_is_retryable() {
 }
 
 #[tokio::test]
-async fn topic_deletion_after_a_fence_is_not_acknowledged() {
-    let index = Index(1000);
-    let (old, _new) = lagging_edges(Decision::Done { index }).await;
-    let apply_fence = async {
-        old.fake.waits_for(index).await;
+async fn deletion_after_a_fence_is_not_acknowledged() {
+    for path in ["/v1/topics/orders", "/v1/apps/ledger"] {
+        let index = Index(1000);
+        let (old, _new) = lagging_edges(Decision::Done { index }).await;
         old.fake.change_with(|state| {
-            state.catalog.cluster.service.fences += 1;
-            state.applied = index;
+            state.catalog.cluster.service.successors.insert(GREEN, Vec::new());
         });
-    };
-    let (response, ()) = tokio::join!(old.http.call("DELETE", "/v1/topics/orders", &[], b""), apply_fence);
-    assert_eq!(response.problem().1, "outcome_unknown");
+        let apply_fence = async {
+            old.fake.waits_for(index).await;
+            old.fake.change_with(|state| {
+                state.catalog.cluster.service.fences += 1;
+                state.applied = index;
+            });
+        };
+        let (response, ()) = tokio::join!(old.http.call("DELETE", path, &[], b""), apply_fence);
+        assert_eq!(response.problem().1, "outcome_unknown", "{path}");
+    }
 }
 
 #[tokio::test]

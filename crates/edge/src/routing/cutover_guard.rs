@@ -1,22 +1,29 @@
-//! Changes to tokens and roles, and deletions of topics, while one cluster takes over from another.
+//! Changes to tokens and roles, and deletions of data, while one cluster takes over from another.
 //!
 //! The successor copies tokens and roles once, after the fence. Apply accepts these changes at any time, so a change
 //! that is applied during the cutover would be missing from the copy, or overwritten by it. Such a change must not be
 //! acknowledged. Neither must a refusal be reported, because "the role does not exist" may be false in the cluster that
-//! serves. Apply also accepts the deletion of a topic after a handover, so that an operator can discard a copy.
+//! serves. Apply also accepts deletions after a handover, so that an operator can discard a copy. A lagging node could
+//! therefore delete only that copy.
 
 use environment::{Environment, timeout};
 use machine::kafka::TopicStep;
-use machine::{Body, ChangeAccess, Cluster, Decision, Serving, SubmitError};
+use machine::{Body, Catalog, ChangeAccess, Cluster, Decision, Serving, SubmitError};
 
 use crate::limits::CATCH_UP_TIME_MAX;
 
 /// Returns whether `body` must be proposed through [`guard`].
-pub(crate) fn applies_to(body: &Body) -> bool {
+pub(crate) fn applies_to(body: &Body, catalog: &Catalog) -> bool {
     match body.bare() {
         // A cutover does not copy the owners' requests for recovery.
         Body::ChangeAccess(change) => *change != ChangeAccess::Recover,
         Body::ChangeTopic(change) => change.step == TopicStep::Delete,
+        // These must otherwise succeed on a parked node, which cannot apply them.
+        Body::TrimStreams(_)
+        | Body::RemoveApplication(_)
+        | Body::PurgeApplication(_)
+        | Body::PurgeTable(_)
+        | Body::PurgeRemainders(_) => super::successor::is_possible(&catalog.cluster.service),
         _ => false,
     }
 }
