@@ -161,7 +161,8 @@ async fn check_successor(environment: &Environment, own: &str, fence: &Fence) ->
     Finding::Unserved(
         ProblemKind::CutoverIncomplete.with(
             "no cluster is serving: this cluster and its successor forward requests to each other; run `seachange \
-             migrate switch --from OTHER` at the cluster that should serve"
+             migrate switch --from OTHER` at the cluster that should serve, or if that is refused after a recovery, \
+             `seachange migrate reopen --force` at the cluster that was not recovered"
                 .to_owned(),
         ),
     )
@@ -188,7 +189,8 @@ async fn check_sources(environment: &Environment, catalog: &Catalog) -> Finding 
 fn not_taken_over(old: &str, new: &str) -> Finding {
     Finding::Unserved(ProblemKind::CutoverIncomplete.with(format!(
         "no cluster is serving: cluster {old} has handed over to cluster {new}, which has not taken over; run \
-             `seachange migrate switch --from OTHER` at cluster {new}"
+             `seachange migrate switch --from OTHER` at cluster {new}, or if that is refused, `seachange migrate reopen \
+             --force` at cluster {old}"
     )))
 }
 
