@@ -160,7 +160,7 @@ impl Run {
         self.machine(who)?.incarnation.as_ref().map(change)
     }
 
-    fn on_disk(&self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
+    pub(super) fn on_disk(&self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
         self.machine(who).map(|machine| change(&machine.disk))
     }
 

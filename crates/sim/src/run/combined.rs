@@ -13,6 +13,7 @@ use crate::oracles::staleness::Staleness;
 use crate::oracles::watch::Finding;
 use crate::script::{Area, NodeSelector};
 use crate::workloads::Operation;
+use crate::world::SimDisk;
 
 /// The states in which an operation can start, in the order of the report's columns.
 pub const OPEN_STATES: [&str; 10] = [
@@ -112,7 +113,13 @@ impl Run {
         self.workloads.disrupt(Some(side))
     }
 
+    /// Recovers a cluster from its founder, unless that could undo a takeover.
     fn recover_cluster(&mut self, founder: Number) -> Option<()> {
+        let service = self.newest(founder)?.catalog().cluster.service.clone();
+        let own = self.fleet.machine(founder)?.cluster();
+        if !service.predecessors.is_empty() || matches!(service.serving, Serving::TakingOver { .. }) {
+            own.filter(|it| it.catalog().cluster.service == service)?;
+        }
         self.stop_cluster(founder);
         let done = self.run_as_operator(RECOVERY_MAX, recover_from(self.data_directories(&[founder]), true));
         tracing::info!("recovered from node {founder}: {done:?}");
@@ -121,17 +128,17 @@ impl Run {
 
     /// Restores the latest backup, unless that could predate a cutover.
     fn restore_first_cluster(&mut self) -> Option<()> {
-        let catalog = self.newest(FIRST)?.catalog();
-        self.fleet
-            .bucket
-            .as_ref()
-            .filter(|_| catalog.cluster.service.fences == 0)?;
+        let never_fenced = |run: &Run| Some(run.newest(FIRST)?.catalog()).filter(|it| it.cluster.service.fences == 0);
+        let catalog = never_fenced(self).filter(|_| self.fleet.bucket.is_some())?;
         self.living_server().filter(|founder| *founder == FIRST)?;
         let copy = self.copy_backup(node::backup::History::of(&catalog));
         let listed = copy.clone();
         let inventory = self.read_backup("set-up", async move { listed.inventory().await });
         let index = inventory.ok()?.spans().last()?.last;
+        // The clusters have run while the backup was listed.
+        never_fenced(self)?;
         self.stop_cluster(FIRST);
+        self.on_disk(NodeSelector::Node(FIRST), SimDisk::heal);
         self.excuse_damage(FIRST, Area::Log);
         let disk = self.fleet.machine(FIRST)?.offline_disk();
         disk.remove_dir_all(&data()).ok()?;

@@ -37,6 +37,20 @@ impl Witness<'_> {
         Ok(())
     }
 
+    /// Makes a recovered or restored cluster serve.
+    pub(super) async fn follow_rewind(&self) -> anyhow::Result<()> {
+        // A restored cluster admits no members while it is paused, even if it has handed over.
+        while self.context.destroyed() != Some(0) && self.clusters.sides[0].resume().await.is_err() {
+            self.context.pause().await;
+        }
+        if self.context.destroyed().is_some() {
+            // The cluster asks its successor again, so the operator must confirm that loss again.
+            return self.survive().await;
+        }
+        self.resume().await;
+        Ok(())
+    }
+
     /// Checks that Kafka transactions stay whole, until an operation reports that they may not.
     pub(super) async fn check_transactions(&self) -> Result<(), Finding> {
         let excused = async {

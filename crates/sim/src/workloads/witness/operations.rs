@@ -96,7 +96,7 @@ impl Witness<'_> {
     pub(super) async fn perform(&self, operation: Operation, is_final: bool) -> Result<(), Finding> {
         let result = match operation {
             Operation::Lose => self.survive().await,
-            Operation::Recover | Operation::Restore => self.resume().map(Ok).await,
+            Operation::Recover | Operation::Restore => self.follow_rewind().await,
             _ => match self.clusters.serving().await {
                 Some(serving) => self.attempt(operation, serving, is_final).await,
                 None => Err(anyhow::anyhow!("no cluster serves")),
@@ -126,10 +126,13 @@ impl Witness<'_> {
             }
             Operation::Follow => self.follow(serving).await,
             Operation::Stop => {
-                for name in [APPLICATION, TOPICS_APPLICATION] {
-                    stop_migrations(&self.clusters.sides[1 - serving], name).await?;
+                let stopped = stop_migrations(&self.clusters.sides[1 - serving], APPLICATION).await;
+                // The source was lost during this stop, which has not asked for the list of losses.
+                if self.context.destroyed() == Some(serving) {
+                    self.model.lock().report(Loss::Rows);
                 }
-                Ok(())
+                stopped?;
+                Ok(stop_migrations(&self.clusters.sides[1 - serving], TOPICS_APPLICATION).await?)
             }
             Operation::Cutover => self.cut_over(serving).await,
             Operation::RevertCutover => self.revert_cutover(serving).await,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use client::wire::{ChangeRecord, Code, RehearsalRequest, Stage};
+use client::wire::{ChangeRecord, Code, RehearsalRequest, ServedBy, Stage};
+use machine::Feature;
 use server::operator::package::{Package, PackagedCode, PlanOptions};
 
 use super::Witness;
@@ -64,9 +65,19 @@ impl Witness<'_> {
                 3 => options.replace = version == VERSION_MAX,
                 _ => {}
             }
+            if side != serving && self.misses_late_values(side).await? {
+                self.model.lock().report_for_ever(Loss::Values);
+            }
             self.plan(side, version, &options).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether a cluster has handed over, and cannot detect the rows that arrive after its own upgrade.
+    async fn misses_late_values(&self, side: Side) -> Result<bool, client::Error> {
+        let admin = &self.clusters.sides[side];
+        Ok(admin.level().await?.level < Feature::SourceObservations.level().0
+            && admin.handover().await?.served_by == ServedBy::Another)
     }
 
     async fn open_change(&self, side: Side) -> anyhow::Result<ChangeRecord> {
