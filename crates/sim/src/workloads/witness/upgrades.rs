@@ -27,8 +27,15 @@ impl Witness<'_> {
     }
 
     pub(super) async fn try_install(&self, side: Side, version: u32) {
-        if let Err(error) = self.plan(side, version, &PlanOptions::FINALIZE).await {
-            self.context.record_error(error);
+        // A removed application can have rows of a reverted version, which only that version converts.
+        for version in version..=VERSION_MAX {
+            let Err(error) = self.plan(side, version, &PlanOptions::FINALIZE).await else {
+                break;
+            };
+            self.context.record_error(&error);
+            if !error.to_string().contains("shape_not_converted") {
+                break;
+            }
         }
         self.context.pause().await;
     }
