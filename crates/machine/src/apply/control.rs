@@ -110,13 +110,22 @@ impl Machine {
         }
     }
 
-    /// Returns the refusal of a plan that drops a command which the results of calls need.
-    pub(super) fn strands_calls(&self, body: &Body) -> Option<Decision> {
+    /// Returns the refusal of a plan that reinstalls a partly purged application, or that drops a command which the
+    /// results of calls need.
+    pub(super) fn refuse_plan(&self, body: &Body) -> Option<Decision> {
         let (plan, contract) = match body {
             Body::PlanApplication(plan) => (plan, None),
             Body::PlanWithSafeguards(planned) => (&planned.plan, planned.safeguards.contract.as_deref()),
             _ => return None,
         };
+        let name = &plan.manifest.application;
+        if self.catalog.partly_purged.contains(name) {
+            let reason = format!(
+                "the purge of {name} is incomplete, so only a part of its data remains: finish it first (seachange app \
+                 purge {name} --permanent)"
+            );
+            return Some(refused("change_running", reason));
+        }
         let reason = self.calls.obstacle(&self.catalog, &plan.manifest, contract)?;
         Some(refused("commands_dropped", reason))
     }

@@ -75,7 +75,7 @@ impl Machine {
         let refusal = by.as_ref().and_then(|by| self.check_permission(by, &body));
         let may_archive = archive::follows(&body);
         let refusal = refusal.or_else(|| self.not_serving(&body));
-        let decision = match refusal.or_else(|| self.strands_calls(&body)) {
+        let decision = match refusal.or_else(|| self.refuse_plan(&body)) {
             Some(refusal) => refusal,
             None => self.apply_with_requester(index, by.as_ref(), body, world)?,
         };

@@ -82,6 +82,9 @@ impl Machine {
             let reason = format!("{name} is being reinstalled: abort that change first");
             return Ok(refused("change_running", reason));
         }
+        if self.catalog.has(crate::Feature::CompletePurges) && !self.catalog.partly_purged.contains(name) {
+            self.catalog_mut().partly_purged.insert(name.clone());
+        }
         self.drop_indexes_and_feeds(name);
         if self.end_hold_in_batches(name, limits::PURGE_ROWS_MAX, world)? == limits::PURGE_ROWS_MAX {
             return Ok(Decision::Done { index });
@@ -118,7 +121,7 @@ impl Machine {
     }
 
     /// Drops the application's indexes and remainders, and closes its feeds, before any row is deleted. They would be
-    /// inconsistent if the application were reinstalled before the purge completes.
+    /// inconsistent if the application were reinstalled before the purge completes, as levels 1 to 4 permit.
     fn drop_indexes_and_feeds(&mut self, name: &str) {
         crate::tables::remainders::stores::discard(self.catalog_mut(), name, &|_| true);
         let is_indexed = |indexes: &crate::Indexes| !indexes.stored.is_empty();
@@ -156,6 +159,7 @@ impl Machine {
         let catalog = self.catalog_mut();
         catalog.applications.remove(name);
         catalog.removed.remove(name);
+        catalog.partly_purged.remove(name);
         catalog.conversions.remove(name);
         catalog.contracts.remove(name);
         catalog.retired.remove(name);

@@ -137,3 +137,19 @@ fn purge_deletes_tables_of_reverted_versions() {
     assert_eq!(code(run.purge()), "taken");
     assert_eq!(run.rows_left(), 0);
 }
+
+#[test]
+fn partial_purge_prevents_reinstallation() {
+    for (level, is_refused) in [(crate::Level(4), false), (crate::LEVEL_MAX, true)] {
+        let mut run = Run::at(level);
+        run.switched(1, 1, &[]);
+        for row in 0..=crate::limits::PURGE_ROWS_MAX {
+            run.outcome("put", &format!("k{row} v"));
+        }
+        run.remove("notes", "");
+        assert_eq!(code(run.purge()), "taken");
+        assert_eq!(matches!(run.plan(2, 1, &[]), Decision::Refused { .. }), is_refused);
+        run.purge();
+        assert_eq!(matches!(run.plan(2, 1, &[]), Decision::Planned(_)), is_refused);
+    }
+}

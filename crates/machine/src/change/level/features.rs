@@ -212,6 +212,8 @@ features! {
     MapOverlaps 5 "a cluster revert retains only one of the rows that a reverse map sends to the same field";
     /// A migration records the tables that its source has added or dropped, and the rows that arrive during an upgrade.
     SourceObservations 5 "a reopening, a stopped migration or a cluster revert can lose collections or values without naming them";
+    /// An application cannot be reinstalled until a purge that has begun is complete.
+    CompletePurges 5 "an application that is reinstalled after an interrupted purge has only a part of its rows and timers";
     /// The reverted values of a row are displaced if it has no capacity to record a field that is changed back.
     DisplacedDetours 5 "an upgrade can restore a value from another cluster whose field was changed and changed back";
 }

@@ -239,6 +239,7 @@ fields!(Catalog {
     table_next: [Applications],
     safeguard_states: [Changes],
     removed: [RetainedTables],
+    partly_purged: [RetainedTables],
     rehearsals: [Changes],
     conversions: [Changes],
     skipped: [Changes],

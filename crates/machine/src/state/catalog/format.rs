@@ -125,6 +125,7 @@ const PARTS: &[Part] = &[
     field!(schedules),
     field!(other_members),
     field!(observations),
+    field!(partly_purged),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

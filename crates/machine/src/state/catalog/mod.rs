@@ -114,6 +114,8 @@ pub struct Catalog {
     pub other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
     /// What each running migration has learned about its source.
     pub observations: Section<BTreeMap<ChangeId, crate::migration::model::observations::Observations>>,
+    /// The removed applications whose purge has begun.
+    pub partly_purged: Section<BTreeSet<String>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

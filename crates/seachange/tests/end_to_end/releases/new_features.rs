@@ -58,6 +58,7 @@ const STEPS: &[Step] = &[
         name: "request-key",
         features: &[
             Feature::ReplyOwners,
+            Feature::CompletePurges,
             Feature::RequestKeys,
             Feature::KeyedRandom,
             Feature::BoundedScans,

@@ -33,6 +33,9 @@ impl Witness<'_> {
                 break;
             };
             self.context.record_error(&error);
+            if error.to_string().contains("app purge") {
+                self.clusters.sides[side].purge_app(APPLICATION).await.ok();
+            }
             if !error.to_string().contains("shape_not_converted") {
                 break;
             }
