@@ -3,8 +3,7 @@
 use bytes::Bytes;
 
 use super::buffer::NoContext;
-use super::move_groups::program_input;
-use crate::tables::model::json::{self, Items};
+use crate::tables::model::json::{self, Items, quoted};
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Misuse, Stop, TRANSFORM, TransformFailure, Trap, limits,
 };
@@ -58,6 +57,25 @@ pub fn transform(
         Ok(CallOutcome::Trapped(trap)) => Err(TransformError::Failed(trap.into())),
         Err(error) => Err(TransformError::Stop(error.into())),
     }
+}
+
+/// Builds a program's JSON input. `target` is omitted for key programs. Returns `None` if the key is not UTF-8 or a
+/// document is not JSON.
+pub(crate) fn program_input(key: &[u8], document: Option<&[u8]>, target: Option<Option<&[u8]>>) -> Option<Vec<u8>> {
+    let mut input = format!("{{\"key\":{}", quoted(std::str::from_utf8(key).ok()?)).into_bytes();
+    for (name, value) in [("document", Some(document)), ("target", target)] {
+        let Some(value) = value else {
+            continue;
+        };
+        let value = value.unwrap_or(b"null");
+        if !json::is_single_value(value) {
+            return None;
+        }
+        input.extend_from_slice(format!(",\"{name}\":").as_bytes());
+        input.extend_from_slice(value);
+    }
+    input.push(b'}');
+    Some(input)
 }
 
 /// Runs the program of an import on a row. Returns `None` if the program filters the row out.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::programs::{Output, key_of};
 use super::{Imports, RowName, metadata};
-use crate::command::move_groups::{is_echo, program_input, run_query};
+use crate::command::move_groups::{is_echo, run_query};
+use crate::command::transform::program_input;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{MappedMove, MappedRow, MappedTable, Mapping, Patch};
 use crate::tables::model::json;

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 
 use super::{Imports, RowName};
-use crate::command::move_groups::program_input;
-use crate::command::transform::collecting;
+use crate::command::transform::{collecting, program_input};
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{MappedTable, Patch};
 use crate::tables::model::json::{self, Items};

@@ -24,7 +24,7 @@ use crate::{Misuse, RunningMoves, TableId};
 pub(crate) use directed::DirectedMove;
 pub(crate) use expiry::{derived_expiry, latest, part_expiries};
 pub(crate) use links::{conflicting_row, linked_key, sources_of};
-pub(crate) use programs::{is_echo, program_input, run_query};
+pub(crate) use programs::{is_echo, run_query};
 pub(crate) use round_trip::RoundTrip;
 pub(crate) use storage::{any_exists, group_at, group_from, group_of, group_store, holder_of, orphan, reverted_groups};
 pub(crate) use updates::rebase_group;

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::MoveGroups;
 use super::directed::DirectedMove;
 use crate::command::buffer::{NoContext, RowId, attempt};
-use crate::tables::model::json::{self, quoted};
+use crate::command::transform::program_input;
+use crate::tables::model::json;
 use crate::tables::model::moves::fields::{NotAnObject, with_fields_of};
 use crate::tables::model::remainders::rows::Source;
 use crate::{
@@ -197,25 +198,6 @@ impl<'a> MoveGroups<'_, 'a> {
         };
         Ok(attempt(self.target_key(directed, key, &document))?.flatten())
     }
-}
-
-/// Builds a program's JSON input. `target` is omitted for key programs. Returns `None` if the key is not UTF-8 or a
-/// document is not JSON.
-pub(crate) fn program_input(key: &[u8], document: Option<&[u8]>, target: Option<Option<&[u8]>>) -> Option<Vec<u8>> {
-    let mut input = format!("{{\"key\":{}", quoted(std::str::from_utf8(key).ok()?)).into_bytes();
-    for (name, value) in [("document", Some(document)), ("target", target)] {
-        let Some(value) = value else {
-            continue;
-        };
-        let value = value.unwrap_or(b"null");
-        if !json::is_single_value(value) {
-            return None;
-        }
-        input.extend_from_slice(format!(",\"{name}\":").as_bytes());
-        input.extend_from_slice(value);
-    }
-    input.push(b'}');
-    Some(input)
 }
 
 /// Returns whether a program has output its input object, instead of a document.
