@@ -117,7 +117,7 @@ async fn unconfirmed_refusal_is_retryable() {
 
 #[tokio::test]
 async fn deletion_after_a_fence_is_not_acknowledged() {
-    for path in ["/v1/topics/orders", "/v1/apps/ledger"] {
+    for (method, path) in [("DELETE", "/v1/topics/orders"), ("POST", "/v1/apps/ledger/remove")] {
         let index = Index(1000);
         let (old, _new) = lagging_edges(Decision::Done { index }).await;
         old.fake.change_with(|state| {
@@ -130,7 +130,7 @@ async fn deletion_after_a_fence_is_not_acknowledged() {
                 state.applied = index;
             });
         };
-        let (response, ()) = tokio::join!(old.http.call("DELETE", path, &[], b""), apply_fence);
+        let (response, ()) = tokio::join!(old.http.call(method, path, &[], b""), apply_fence);
         assert_eq!(response.problem().1, "outcome_unknown", "{path}");
     }
 }
