@@ -6,7 +6,7 @@ use super::{Imports, RowName};
 use crate::command::buffer::RowId;
 use crate::command::row_writer::UndeclaredFields;
 use crate::migration::model::journal::RowImage;
-use crate::{Feature, Misuse};
+use crate::{Feature, Misuse, Shape};
 
 impl Imports<'_> {
     /// Converts a row to the active version's shape. If it is the stored row, this also restores its remainder.
@@ -21,18 +21,28 @@ impl Imports<'_> {
                 .remainders
                 .in_shape(&mut self.path.buffer, RowId::new(table, id, key), &row, shape);
         }
+        self.convert_copy(table, key, &image.document, (image.shape, shape))
+    }
+
+    /// Converts a document that the source has sent.
+    pub(super) fn convert_copy(
+        &mut self,
+        table: &str,
+        key: &[u8],
+        document: &Bytes,
+        (sent, shape): (Shape, Shape),
+    ) -> Result<Bytes, Misuse> {
         let (buffer, version) = (&mut self.path.buffer, self.tables.version);
-        match buffer.convert(version, table, key, &image.document, image.shape, shape) {
+        match buffer.convert(version, table, key, document, sent, shape) {
             // The source converts the rows of its later shapes, and sends a row unchanged if that fails.
-            Err(Misuse::Failed(_)) if image.shape > shape && self.tables.catalog.has(Feature::CheckedImports) => {
+            Err(Misuse::Failed(_)) if sent > shape && self.tables.catalog.has(Feature::CheckedImports) => {
                 Err(RowName {
                     from: table,
                     to: table,
                     key,
                 }
                 .invalid(format!(
-                    "the source cannot convert it from shape {} to shape {shape}",
-                    image.shape
+                    "the source cannot convert it from shape {sent} to shape {shape}"
                 )))
             }
             converted => converted,

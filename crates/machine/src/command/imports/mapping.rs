@@ -98,14 +98,7 @@ impl Imports<'_> {
         let from = output.shape.filter(|from| *from != shape);
         let original = from.map(|from| Row::new(from, output.document.clone()));
         let document = match from {
-            Some(from) => self.path.buffer.convert(
-                self.tables.version,
-                output.table,
-                &output.key,
-                &output.document,
-                from,
-                shape,
-            )?,
+            Some(from) => self.convert_copy(output.table, &output.key, &output.document, (from, shape))?,
             None => output.document,
         };
         Ok(MappedRow {

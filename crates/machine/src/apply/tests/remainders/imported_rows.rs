@@ -147,3 +147,16 @@ fn level_5_copy_displaces_restored_duplicates() {
         assert_eq!(!clusters.following.blockers().is_empty(), is_blocked);
     }
 }
+
+#[test]
+fn failed_conversion_names_the_source() {
+    let later = Layout::new(&[table("items", 2, &[1])], &[]);
+    let (migrate, program) = (Rc::new(|_, _, _| None), Rc::new(|_: &str, input| input));
+    let mut clusters = Clusters::new([LEVEL_MAX; 2], [&plain(), &later], migrate, program);
+    clusters.switch();
+    clusters.serving.put("items", "a", json!({}));
+    while clusters.apply_page(usize::MAX) {}
+    let (.., migration) = clusters.following.catalog().migrations().next().unwrap();
+    let reason = &migration.tables[0].stuck.as_ref().unwrap().reason;
+    assert!(reason.contains("the source cannot convert"), "{reason}");
+}
