@@ -241,3 +241,25 @@ fn table_that_the_source_moved_is_listed() {
     clusters.catch_up();
     assert_eq!(losses(&clusters.following, &clusters.serving), ["notes:rows"]);
 }
+
+#[test]
+fn gaps_announce_a_hold_from_level_5() {
+    for (levels, is_held) in [([LEVEL_MAX, Level(4)], true), ([Level(4), LEVEL_MAX], false)] {
+        let mut clusters = following(levels);
+        clusters.switch();
+        let gaps = clusters.following.catalog().gaps(clusters.serving.catalog().cluster.id);
+        let timers = gaps.iter().find(|it| it.name == "notes:timers").unwrap();
+        assert_eq!(timers.message.contains("held"), is_held);
+    }
+}
+
+#[test]
+fn new_migration_ends_the_wait_for_confirmation() {
+    let mut clusters = following([LEVEL_MAX; 2]);
+    let plan = clusters.following.catalog().migrations().next().unwrap().2.plan.clone();
+    let source = plan.cluster;
+    clusters.stop();
+    let decision = clusters.following.run.control(Body::PlanMigration(plan));
+    assert!(matches!(decision, Decision::Planned(_)), "{decision:?}");
+    assert!(!clusters.following.catalog().awaits_stop_confirmation(source));
+}

@@ -467,3 +467,21 @@ fn both_names_of_a_rename_have_feeds() {
         assert_eq!(ends, expected);
     }
 }
+
+#[test]
+fn handover_prevents_a_step() {
+    use crate::{ClusterId, HandOver, HandoverStep};
+    let mut shop = shop();
+    let (to, change, addresses) = (ClusterId(99), ChangeId(1), vec!["target:1".to_owned()]);
+    let mut hand_over = |step| match shop.run.control(Body::HandOver(HandOver { to, change, step })) {
+        Decision::Done { index } => index,
+        other => panic!("{other:?}"),
+    };
+    let fence = hand_over(HandoverStep::Fence {
+        addresses,
+        hold_ms: 5000,
+    });
+    hand_over(HandoverStep::Commit { fence });
+    let decision = shop.try_plan(&layout());
+    assert!(matches!(decision, Decision::Refused { .. }), "{decision:?}");
+}
