@@ -1,4 +1,4 @@
-//! What a following migration has learned about its source, beyond the rows that it copies.
+//! The facts that a following migration records about its source, in addition to the rows that it copies.
 
 use std::collections::BTreeSet;
 

@@ -112,7 +112,7 @@ pub struct Catalog {
     pub schedules: Section<BTreeMap<String, crate::migration::model::schedules::ScheduleCopy>>,
     /// The HTTP addresses that each other cluster of a migration last reported for its members.
     pub other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
-    /// What each running migration has learned about its source.
+    /// The observations of each running migration about its source.
     pub observations: Section<BTreeMap<ChangeId, crate::migration::model::observations::Observations>>,
     /// The removed applications whose purge has begun.
     pub partly_purged: Section<BTreeSet<String>>,
