@@ -118,12 +118,7 @@ impl Machine {
             Body::PlanWithSafeguards(planned) => (&planned.plan, planned.safeguards.contract.as_deref()),
             _ => return None,
         };
-        let name = &plan.manifest.application;
-        if self.catalog.partly_purged.contains(name) {
-            let reason = format!(
-                "the purge of {name} is incomplete, so only a part of its data remains: finish it first (seachange app \
-                 purge {name} --permanent)"
-            );
+        if let Some(reason) = self.catalog.purge_obstacle(&plan.manifest.application) {
             return Some(refused("change_running", reason));
         }
         let reason = self.calls.obstacle(&self.catalog, &plan.manifest, contract)?;

@@ -96,6 +96,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         report_unknown_differences(before, plan, safeguards, &mut checks);
     }
     report_redeclared_tables(catalog, plan, safeguards, &mut checks);
+    report_purge(catalog, &plan.manifest.application, &mut checks);
     if catalog.voters.is_empty() {
         let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
@@ -286,6 +287,14 @@ fn describe_revert_losses(
          fields that version {new} drops{rows}",
         Vec::from_iter(affected).join(", ")
     ))
+}
+
+/// Reports a purge of the application that is incomplete, or may be.
+fn report_purge(catalog: &Catalog, name: &str, checks: &mut Vec<Check>) {
+    if let Some(reason) = catalog.purge_obstacle(name) {
+        checks.push(verdict("purge", "", Err(crate::refused("change_running", reason))));
+    }
+    checks.extend(catalog.purge_warning(name).map(|what| warning("purge", what)));
 }
 
 /// Reports the tables that have a store for a reverted version. This is not a warning, because the store may be empty.

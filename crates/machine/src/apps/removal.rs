@@ -56,6 +56,9 @@ impl Machine {
             reason,
         };
         crate::tables::checks::background::end_all(catalog, &name);
+        if catalog.has(crate::Feature::CompletePurges) {
+            catalog.partly_purged.insert(name.clone(), false);
+        }
         catalog.removed.insert(name, removed);
         Decision::Done { index }
     }
@@ -82,8 +85,8 @@ impl Machine {
             let reason = format!("{name} is being reinstalled: abort that change first");
             return Ok(refused("change_running", reason));
         }
-        if self.catalog.has(crate::Feature::CompletePurges) && !self.catalog.partly_purged.contains(name) {
-            self.catalog_mut().partly_purged.insert(name.clone());
+        if self.catalog.has(crate::Feature::CompletePurges) && self.catalog.purge_obstacle(name).is_none() {
+            self.catalog_mut().partly_purged.insert(name.clone(), true);
         }
         self.drop_indexes_and_feeds(name);
         if self.end_hold_in_batches(name, limits::PURGE_ROWS_MAX, world)? == limits::PURGE_ROWS_MAX {
@@ -175,6 +178,29 @@ impl Machine {
         catalog.key_pauses.remove(name);
         // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
+    }
+}
+
+impl Catalog {
+    /// Returns the reason why an application cannot be reinstalled, if its purge has begun.
+    pub(crate) fn purge_obstacle(&self, name: &str) -> Option<String> {
+        (self.partly_purged.get(name) == Some(&true)).then(|| {
+            format!(
+                "the purge of {name} is incomplete, so only a part of its data remains: finish it first (seachange app \
+                 purge {name} --permanent)"
+            )
+        })
+    }
+
+    /// Returns a warning for the reinstallation of an application whose purge may have begun without a record.
+    pub(crate) fn purge_warning(&self, name: &str) -> Option<String> {
+        (self.removed.contains_key(name) && !self.partly_purged.contains_key(name)).then(|| {
+            format!(
+                "{name} was removed below level 5, which does not record an interrupted purge. If you began to purge \
+                 it, only a part of its rows and timers remains: finish the purge first (seachange app purge {name} \
+                 --permanent)"
+            )
+        })
     }
 }
 

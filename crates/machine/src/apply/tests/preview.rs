@@ -316,3 +316,25 @@ fn skipped_move_warns_from_level_4() {
         assert_eq!(findings(&preview), expected, "{preview:?}");
     }
 }
+
+#[test]
+fn reinstallation_reports_an_interrupted_purge() {
+    for (level, is_purged, expected) in [
+        (Level(4), true, Some(Verdict::Warning)),
+        (LEVEL_MAX, true, Some(Verdict::Refused)),
+        (LEVEL_MAX, false, None),
+    ] {
+        let mut run = Run::with_notes_at(level, &[]);
+        for row in 0..=crate::limits::PURGE_ROWS_MAX {
+            run.outcome("put", &format!("k{row} v"));
+        }
+        run.remove("notes", "");
+        if is_purged {
+            run.purge();
+        }
+        run.machine.catalog_mut().cluster.level = LEVEL_MAX;
+        let preview = preview_of(&run, &plan_of(Run::manifest(2, 1, &[]), false), Safeguards::default());
+        let check = preview.checks.iter().find(|check| check.name == "purge");
+        assert_eq!(check.map(|it| it.verdict), expected);
+    }
+}

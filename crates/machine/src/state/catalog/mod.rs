@@ -114,8 +114,8 @@ pub struct Catalog {
     pub other_members: Section<BTreeMap<ClusterId, BTreeSet<String>>>,
     /// The observations of each running migration about its source.
     pub observations: Section<BTreeMap<ChangeId, crate::migration::model::observations::Observations>>,
-    /// The removed applications whose purge has begun.
-    pub partly_purged: Section<BTreeSet<String>>,
+    /// Whether the purge of a removed application has begun. This is unknown if it was removed below level 5.
+    pub partly_purged: Section<BTreeMap<String, bool>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.
