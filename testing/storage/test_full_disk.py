@@ -20,6 +20,7 @@ MOUNT = 'mount -t tmpfs -o size={}m,nr_inodes=4096,mode=700 tmpfs "$0" && exec "
 # Runs the first binary until a line arrives on standard input, and then the second.
 UPGRADE = 'new=$1; shift; head -n 1 | "$0" "$@"; exec "$new" "$@"'
 BATCH_BYTES = 256 << 10
+UNMEASURED_BYTES_MAX = 2 << 20
 # A request that uses the reserve must not exceed 64 KiB.
 DELETIONS_MAX = 400
 # The deletion of a row with such a key writes almost as much as the row.
@@ -64,14 +65,27 @@ class FullDisk(unittest.TestCase):
             return False
         return True
 
-    def fill(self, size):
-        """Writes until the rejections persist. The first ones can end when the node purges its log."""
+    def await_measurement(self):
+        """Waits until the node has measured the space that is free now."""
+
+        def is_measured():
+            return self.node.metric("disk_free_bytes") < shutil.disk_usage(self.disk).free + UNMEASURED_BYTES_MAX
+
+        self.node.until("the measurement", is_measured)
+
+    def fill(self, size, is_paced=False):
+        """Writes until the rejections persist. The first ones can end when the node purges its log.
+
+        Without pacing, a fast machine writes many megabytes between two measurements of the free space.
+        """
         rejections = 0
 
         def is_full():
             nonlocal rejections
             while self.insert(size):
                 rejections = 0
+                if is_paced:
+                    self.await_measurement()
             rejections += 1
             return rejections == 10
 
@@ -133,7 +147,7 @@ class FullDisk(unittest.TestCase):
 
     def overfill(self):
         """Fills the disk beyond the point at which ordinary timers stop."""
-        self.fill(4096)
+        self.fill(4096, is_paced=True)
         (self.disk / "ballast").write_bytes(bytes(12 << 20))
         metric = self.node.metric
         self.node.until("the shortage", lambda: metric("disk_reserved_bytes") - metric("disk_free_bytes") > 8 << 20)
@@ -247,7 +261,7 @@ class FullDisk(unittest.TestCase):
 
     def test_disk_filled_by_release_recovers(self):
         self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
-        self.fill(1024)
+        self.fill(1024, is_paced=True)
         self.upgrade()
         self.node.call("POST", "/v1/level/raise", {})
         self.node.until("the conversion", lambda: "state_live_bytes" in self.node.request("GET", "/metrics").decode())
