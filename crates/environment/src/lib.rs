@@ -36,7 +36,7 @@ pub use pace::Pace;
 pub use random::RandomSource;
 pub use system::{System, Usage, connections_allowed};
 pub use task_group::{Restart, TaskGroup};
-pub use tasks::{BoxFuture, Tasks};
+pub use tasks::{BoxFuture, Tasks, yield_now};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `Instant`")]

@@ -24,8 +24,7 @@ pub fn connections_allowed(files_max: u64) -> u64 {
     files_max / 2
 }
 
-/// Operating system statistics about the process and its host. They are for monitoring only, and must not influence the
-/// contents of the log.
+/// Operating system statistics about the process and its host. They must not influence the contents of the log.
 pub trait System: Send + Sync {
     /// Returns the resource usage of the process.
     ///
@@ -39,4 +38,9 @@ pub trait System: Send + Sync {
     /// # Errors
     /// Fails if the OS does not provide the information.
     fn disk_bytes(&self, path: &Path) -> io::Result<u64>;
+
+    /// Returns the number of processors that the process may use, which sizes its thread pools.
+    fn processors(&self) -> usize {
+        1
+    }
 }

@@ -26,3 +26,18 @@ impl crate::Environment {
         self.tasks.spawn_worker(name, Box::pin(future));
     }
 }
+
+/// Lets the other tasks of this thread run.
+#[doc(hidden)]
+pub async fn yield_now() {
+    let mut has_waited = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            std::task::Poll::Ready(())
+        } else {
+            context.waker().wake_by_ref();
+            std::task::Poll::Pending
+        }
+    })
+    .await;
+}

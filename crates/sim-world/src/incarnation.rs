@@ -41,6 +41,13 @@ impl Tasks for ProcessTasks {
         // Every simulated task has its own processor, so a thread differs from a task only in how it waits for the
         // disk.
         if worker::is_reader(name) {
+            let future = match name {
+                "query" => {
+                    let rng = Rng::new(self.world.now(), "preemption");
+                    Box::pin(worker::run_preempted(self.world.clone(), rng, future))
+                }
+                _ => future,
+            };
             return self.spawn(
                 name,
                 Box::pin(worker::run_reader(self.world.clone(), self.disk.clone(), future)),

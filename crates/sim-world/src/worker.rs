@@ -85,7 +85,7 @@ impl Worker {
 
 /// Returns whether the worker thread `name` reads the disk in each step.
 pub(super) fn is_reader(name: &str) -> bool {
-    matches!(name, "applier" | "reader" | "log-read")
+    matches!(name, "applier" | "reader" | "query" | "log-read")
 }
 
 /// Runs a worker that takes no step while the disk's reads hang.
@@ -97,6 +97,24 @@ pub(super) async fn run_reader(world: World, disk: SimDisk, mut task: BoxFuture<
             ready!(pause.get_or_insert_with(begin).as_mut().poll(context));
             pause = None;
         }
+        task.as_mut().poll(context)
+    })
+    .await;
+}
+
+/// Runs a worker that pauses before half of its steps, like a thread that shares its processor. Entries are then applied
+/// while a query is open.
+pub(super) async fn run_preempted(world: World, mut rng: crate::Rng, mut task: BoxFuture<'static, ()>) {
+    const PAUSE_MAX: u64 = 10 * crate::MILLISECOND;
+    let mut pause: Option<BoxFuture<'static, ()>> = None;
+    poll_fn(|context| {
+        if pause.is_none() && rng.below(2) == 0 {
+            pause = Some(clock::sleep_until(&world, world.now() + rng.below(PAUSE_MAX)));
+        }
+        if let Some(pause) = &mut pause {
+            ready!(pause.as_mut().poll(context));
+        }
+        pause = None;
         task.as_mut().poll(context)
     })
     .await;

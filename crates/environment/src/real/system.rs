@@ -11,6 +11,10 @@ use crate::{System, Usage};
 pub struct RealSystem;
 
 impl System for RealSystem {
+    fn processors(&self) -> usize {
+        std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+    }
+
     fn usage(&self) -> io::Result<Usage> {
         let stat = fs::read_to_string("/proc/self/stat")?;
         // See proc_pid_stat(5). The second field is the process name in parentheses. It can contain any character, so

@@ -5,16 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use machine::TableId;
 
 use crate::limits::{STATE_GAP_ROWS_MIN, STATE_GAPS_MAX};
 
 /// The key ranges without rows, by table and start key. Invariant: the ranges neither overlap nor touch.
-#[derive(Default)]
-pub(super) struct Gaps(BTreeMap<TableId, BTreeMap<Vec<u8>, Gap>>);
+/// A clone shares the ranges until they change.
+#[derive(Default, Clone)]
+pub(super) struct Gaps(Arc<BTreeMap<TableId, Arc<TableGaps>>>);
+
+type TableGaps = BTreeMap<Vec<u8>, Gap>;
 
 /// A gap, without its start key.
+#[derive(Clone)]
 struct Gap {
     /// The exclusive end key, or `None` for the end of the table.
     end: Option<Vec<u8>>,
@@ -40,6 +45,29 @@ impl KeyRange {
 
     pub(super) fn is_empty(&self) -> bool {
         !is_before(&self.start, self.end.as_deref())
+    }
+
+    pub(super) fn bounds(&self) -> (&[u8], Option<&[u8]>) {
+        (&self.start, self.end.as_deref())
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && is_before(key, self.end.as_deref())
+    }
+
+    /// Removes and returns the part before `key` in scan order. Without a key, that is the whole range.
+    pub(super) fn take_before(&mut self, key: Option<&[u8]>, reverse: bool) -> KeyRange {
+        let Some(key) = key else {
+            return std::mem::replace(self, KeyRange::new(&[], Some(&[])));
+        };
+        let mut taken = self.clone();
+        taken.end_before(key, reverse);
+        if reverse {
+            self.end = Some(taken.start.clone());
+        } else {
+            self.start = key.to_vec();
+        }
+        taken
     }
 
     /// Removes `key` and everything before it in scan order from the range.
@@ -133,7 +161,7 @@ impl Gaps {
         if range.is_empty() {
             return;
         }
-        let gaps = self.0.entry(table).or_default();
+        let gaps = self.of_table_mut(table);
         let KeyRange { mut start, mut end } = range;
         // Merge all gaps that touch or overlap the new one.
         loop {
@@ -168,12 +196,16 @@ impl Gaps {
         gaps.insert(start, Gap { end, removed });
     }
 
+    fn of_table_mut(&mut self, table: TableId) -> &mut TableGaps {
+        Arc::make_mut(Arc::make_mut(&mut self.0).entry(table).or_default())
+    }
+
     /// Splits the gap that contains `key`, because a row is being written there.
     pub(super) fn split(&mut self, table: TableId, key: &[u8]) {
-        let Some(gaps) = self.0.get_mut(&table) else {
+        let Some(gaps) = self.0.get(&table) else {
             return;
         };
-        let mut found = gaps.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+        let mut found = gaps.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         let Some((start, gap)) = found.next_back().filter(|(_, gap)| is_before(key, gap.end.as_deref())) else {
             return;
         };
@@ -182,10 +214,13 @@ impl Gaps {
         // rows.
         let removed = gap.removed / 2;
         let start = start.clone();
-        let end = gap.end.replace(key.to_vec());
-        gap.removed = removed;
+        let end = gap.end.clone();
+        let gaps = self.of_table_mut(table);
         if removed < STATE_GAP_ROWS_MIN || start == key {
             gaps.remove(&start);
+        } else {
+            let end = Some(key.to_vec());
+            gaps.insert(start, Gap { end, removed });
         }
         let mut upper = KeyRange { start: Vec::new(), end };
         upper.start_after(key, false);
@@ -199,7 +234,7 @@ impl Gaps {
 #[cfg(test)]
 impl Gaps {
     pub(super) fn count(&self, table: TableId) -> usize {
-        self.0.get(&table).map_or(0, BTreeMap::len)
+        self.0.get(&table).map_or(0, |gaps| gaps.len())
     }
 }
 

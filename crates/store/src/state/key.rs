@@ -26,6 +26,7 @@ pub(super) struct FullKey {
 }
 
 impl FullKey {
+    #[inline(always)]
     pub(super) fn new(table: TableId, key: &[u8]) -> FullKey {
         let mut full_key = FullKey {
             short: [0; TABLE_BYTES + SHORT_KEY_BYTES],
@@ -62,10 +63,15 @@ pub(super) struct HashedKey {
 }
 
 impl HashedKey {
+    // The key is built in place, because moving its buffer costs more than hashing it.
+    #[inline(always)]
     pub(super) fn new(table: TableId, key: &[u8]) -> HashedKey {
-        let full_key = FullKey::new(table, key);
-        let hash = HASHER.hash_one(&*full_key);
-        HashedKey { full_key, hash }
+        let mut hashed = HashedKey {
+            full_key: FullKey::new(table, key),
+            hash: 0,
+        };
+        hashed.hash = HASHER.hash_one(&*hashed.full_key);
+        hashed
     }
 
     pub(super) fn hash(&self) -> u64 {

@@ -7,6 +7,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::Size;
 use super::arena::Arena;
 use super::backend::Write;
+use super::gaps::KeyRange;
 use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
 use crate::limits::{STATE_MERGE_RATIO, STATE_ROW_OVERHEAD_BYTES};
 
@@ -67,6 +68,45 @@ impl Layer {
     /// Returns the row at a position, or `None` if it is deleted.
     pub(super) fn row(&self, position: u32) -> Option<&Hashed> {
         self.rows.get(position as usize)?.1.as_ref()
+    }
+
+    /// Returns the full key at a position.
+    pub(super) fn key(&self, position: usize) -> Option<&[u8]> {
+        key_at(&self.rows, position)
+    }
+
+    /// Finds a key by its order, which is slower than the index of [`Rows`](super::rows::Rows).
+    pub(super) fn position_of(&self, table: TableId, key: &[u8]) -> Option<u32> {
+        let ordered = self.ordered_if_has(table)?;
+        let position = ordered.range(table, key, None, false).positions.next()?;
+        (parts(self.key(position)?).1 == key).then_some(position as u32)
+    }
+
+    /// Returns a layer with the first `count` keys of `range` in scan order, and the next key, if there is one. `row_at`
+    /// provides the row for each position, or omits it.
+    pub(super) fn excerpt(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        reverse: bool,
+        count: usize,
+        row_at: impl Fn(u32) -> Option<Option<Hashed>>,
+    ) -> (Layer, Option<Vec<u8>>) {
+        let mut excerpt = Layer::default();
+        let Some(ordered) = self.ordered_if_has(table) else {
+            return (excerpt, None);
+        };
+        let (start, end) = range.bounds();
+        let mut positions = ordered.range(table, start, end, reverse).positions;
+        let copy = |position: usize| Some((self.rows.get(position)?.0.clone(), row_at(position as u32)?));
+        excerpt.rows.extend(positions.by_ref().take(count).filter_map(copy));
+        if reverse {
+            excerpt.rows.reverse();
+        }
+        excerpt.order.get_mut().early.extend(0..excerpt.rows.len());
+        excerpt.tables.push(table);
+        let next_key = positions.next().and_then(|position| self.key(position));
+        (excerpt, next_key.map(|full_key| parts(full_key).1.to_vec()))
     }
 
     /// Adds a row for a key that is not yet in this layer, and returns its position.

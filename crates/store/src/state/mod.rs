@@ -8,6 +8,7 @@
 mod arena;
 mod backend;
 mod cache;
+mod cold_reads;
 mod damage;
 mod deferred;
 mod disk;
@@ -18,6 +19,8 @@ mod gaps;
 mod key;
 mod layer;
 mod memory;
+mod old_rows;
+mod read_version;
 mod rows;
 mod scan;
 mod size;
@@ -30,15 +33,17 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use machine::{Row, RowHash, RowSummary, StateError, StateRead, TableId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use self::fjall::FjallBackend;
 pub use backend::{Backend, View, Walk, Write};
+pub use cold_reads::ColdReads;
 pub(crate) use damage::is_damage;
 pub use deferred::Correction;
 pub use disk::{DiskBackend, DiskOptions};
 pub use error::Error;
 pub use memory::MemoryBackend;
+pub use read_version::ReadVersion;
 pub use size::{Footprint, Reclaim, Size, Usage, write_budget};
 pub(crate) use tree::{Version, check_cancellation, open_frozen};
 
@@ -67,24 +72,32 @@ impl Default for StateOptions {
     }
 }
 
-/// The current rows of all tables. Reads may be concurrent, but writes require exclusive access.
+/// The current rows of all tables. Reads may be concurrent, but writes require exclusive access. A [`ReadVersion`]
+/// can be read beside writes.
 pub struct State {
     backend: Arc<dyn Backend>,
-    rows: Rows,
+    /// Only methods with exclusive access to the state take the write lock, so the others may take the read lock recursively.
+    memory: Arc<RwLock<Memory>>,
     /// The maximum memory of the checkpointed rows.
     rows_bytes_max: usize,
     /// The rows of the checkpoint in progress.
     frozen: Option<Arc<Layer>>,
-    /// The rows that were read from the backend and have not been written since.
-    cache: Cache,
-    /// The key ranges in which scans have found only deleted rows.
-    gaps: Mutex<Gaps>,
+    cold_reads: Arc<ColdReads>,
     deferred: DeferredReads,
     /// The deferred reads up to the start of the last checkpoint.
     checkpointed: Correction,
     /// The change of the live size since then, without the deferred reads.
     growth: Size,
     spare: Spare,
+}
+
+/// The parts of the state that read versions share with the writer.
+struct Memory {
+    rows: Rows,
+    /// The rows that were read from the backend and have not been written since.
+    cache: Cache,
+    /// The key ranges in which scans have found only deleted rows.
+    gaps: Mutex<Gaps>,
 }
 
 /// The allocation of an earlier checkpoint, retained for reuse by a later one.
@@ -138,14 +151,17 @@ impl State {
     pub fn open(backend: Arc<dyn Backend>, options: StateOptions) -> State {
         State {
             deferred: DeferredReads::new(backend.clone()),
+            cold_reads: Arc::default(),
             checkpointed: Correction::default(),
             growth: Size::default(),
             backend,
-            rows: Rows::default(),
+            memory: Arc::new(RwLock::new(Memory {
+                rows: Rows::default(),
+                cache: Cache::new(options.cache_bytes / 3),
+                gaps: Mutex::default(),
+            })),
             rows_bytes_max: options.cache_bytes / 3 * 2,
             frozen: None,
-            cache: Cache::new(options.cache_bytes / 3),
-            gaps: Mutex::default(),
             spare: Spare::default(),
         }
     }
@@ -217,15 +233,16 @@ impl State {
         row: Option<Hashed>,
         below: impl FnOnce(&dyn Backend, &mut DeferredReads) -> Result<Option<(RowHash, Size)>, E>,
     ) -> Result<Option<RowHash>, E> {
+        let Memory { rows, cache, gaps } = &mut *self.memory.write();
         let mut added = Size::default();
         if let Some((row, _)) = &row {
-            self.gaps.get_mut().split(table, key);
+            gaps.get_mut().split(table, key);
             added = Size::of(table, key, row);
         }
         let full_key = HashedKey::new(table, key);
-        let before = self.rows.replace(&full_key, row, || {
+        let before = rows.replace(&full_key, row, || {
             // A cached value would otherwise be returned after the new row is evicted from memory.
-            match self.cache.take(&full_key) {
+            match cache.take(&full_key) {
                 Some(cached) => Ok(footprint(table, key, cached)),
                 None => below(&*self.backend, &mut self.deferred),
             }
@@ -233,6 +250,12 @@ impl State {
         let (hash, removed) = before.unzip();
         self.growth = self.growth + added - removed.unwrap_or_default();
         Ok(hash)
+    }
+
+    /// Returns the counter of the slow reads of this state and its read versions.
+    #[must_use]
+    pub fn cold_reads(&self) -> Arc<ColdReads> {
+        self.cold_reads.clone()
     }
 
     /// Returns the backend.
@@ -244,7 +267,7 @@ impl State {
     /// Returns the approximate size of the rows that the next checkpoint would write.
     #[must_use]
     pub fn dirty_bytes(&self) -> usize {
-        self.rows.dirty().bytes()
+        self.memory.read().rows.dirty().bytes()
     }
 
     /// Like [`State::dirty_bytes`], but includes the checkpoint in progress.
@@ -257,7 +280,7 @@ impl State {
     /// as neither.
     #[must_use]
     pub fn cache_hits_and_misses(&self) -> (u64, u64) {
-        self.cache.hits_and_misses()
+        self.memory.read().cache.hits_and_misses()
     }
 
     /// Returns the approximate number of rows in the backend. Deleted and overwritten rows may still be counted.
@@ -278,7 +301,8 @@ impl State {
             return None;
         }
         let next = self.spare.lock().take().unwrap_or_default();
-        let rows = self.rows.take(next);
+        // No checkpoint is being written, so a view has exactly the earlier ones.
+        let rows = self.memory.write().rows.take(next, || self.backend.view());
         self.frozen = Some(rows.clone());
         Some(Checkpoint {
             reads: self.deferred.for_checkpoint(&mut self.checkpointed),
@@ -294,7 +318,7 @@ impl State {
         // A checkpoint of another `State` must not complete this state's checkpoint.
         let ours = self.frozen.take_if(|frozen| Arc::ptr_eq(frozen, &written.rows));
         let rows = match ours {
-            Some(_) => self.rows.shrink(self.rows_bytes_max),
+            Some(_) => self.memory.write().rows.shrink(self.rows_bytes_max),
             None => vec![written.rows],
         };
         let spare = self.spare.clone();
@@ -353,14 +377,15 @@ impl Checkpoint {
 impl StateRead for State {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
         let full_key = HashedKey::new(table, key);
-        if let Some(row) = self.rows.get(&full_key) {
+        let memory = self.memory.read();
+        if let Some(row) = memory.rows.get(&full_key) {
             return Ok(row.map(|(row, _)| row.clone()));
         }
-        if let Some(row) = self.cache.get(&full_key) {
+        if let Some(row) = memory.cache.get(&full_key) {
             return Ok(row);
         }
-        let row = self.backend.get(table, key)?;
-        self.cache.set(&full_key, row.clone());
+        let row = self.cold_reads.time(|| self.backend.get(table, key))?;
+        memory.cache.set(&full_key, row.clone());
         Ok(row)
     }
 
@@ -375,19 +400,24 @@ impl StateRead for State {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
         }
+        let memory = self.memory.read();
         // The rows of earlier checkpoints are already in the backend.
         let layers = [
-            self.rows.dirty().ordered_if_has(table),
+            memory.rows.dirty().ordered_if_has(table),
             self.frozen.as_ref().and_then(|frozen| frozen.ordered_if_has(table)),
         ];
         let scan = Scan {
-            backend: &*self.backend,
+            stored: &|range, visit| {
+                let (start, end) = range.bounds();
+                Ok(self.backend.walk(table, start, end, reverse, visit)?)
+            },
             layers: &layers,
-            gaps: &self.gaps,
+            gaps: &memory.gaps,
+            record_gap: &|range, removed| memory.gaps.lock().add(table, range, removed),
             table,
             reverse,
         };
-        Ok(scan.run(KeyRange::new(start, end), visit)?)
+        scan.run(KeyRange::new(start, end), visit)
     }
 }
 

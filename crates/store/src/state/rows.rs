@@ -1,11 +1,14 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use hashbrown::HashTable;
+use parking_lot::Mutex;
 
+use super::View;
 use super::key::HashedKey;
 use super::layer::{Hashed, Layer, Replaced, replaced};
+use super::old_rows::{OldRows, Sealed};
 
 /// Number of index shards. Sharding limits the time that one resize takes.
 const SHARDS: usize = 64;
@@ -24,6 +27,8 @@ pub(super) struct Rows {
     frozen: VecDeque<Arc<Layer>>,
     /// Sequence number of the oldest layer. Later layers are numbered consecutively.
     oldest: u32,
+    /// The reads that need earlier contents of `new`.
+    readers: Mutex<Vec<Weak<OldRows>>>,
 }
 
 /// Location of the latest row for a key. The location is stale if its layer has been evicted.
@@ -41,6 +46,7 @@ impl Default for Rows {
             new: Layer::default(),
             frozen: VecDeque::new(),
             oldest: 0,
+            readers: Mutex::default(),
         }
     }
 }
@@ -49,10 +55,28 @@ impl Rows {
     /// Returns the latest write to a key, or `None` if it is not in memory. `Some(None)` means that the row was
     /// deleted.
     pub(super) fn get(&self, key: &HashedKey) -> Option<Option<&Hashed>> {
-        let (new, taken, oldest) = (&self.new, &self.frozen, &self.oldest);
-        let is_it = |location: &RowLocation| location.matches_key(key, new, taken, *oldest);
-        let location = self.index[shard_of(key.hash())].find(key.hash(), is_it)?;
-        Some(layer(new, taken, location.layer.wrapping_sub(*oldest))?.row(location.at))
+        let location = self.locate(key)?;
+        Some(layer(&self.new, &self.frozen, location.layer.wrapping_sub(self.oldest))?.row(location.at))
+    }
+
+    /// Returns the position of a key in the dirty layer.
+    pub(super) fn dirty_position(&self, key: &HashedKey) -> Option<u32> {
+        let location = self.locate(key)?;
+        (location.layer.wrapping_sub(self.oldest) as usize == self.frozen.len()).then_some(location.at)
+    }
+
+    fn locate(&self, key: &HashedKey) -> Option<&RowLocation> {
+        let is_it = |location: &RowLocation| location.matches_key(key, &self.new, &self.frozen, self.oldest);
+        self.index[shard_of(key.hash())].find(key.hash(), is_it)
+    }
+
+    /// Keeps the current contents of the dirty layer readable until the result is dropped.
+    pub(super) fn retain_old_rows(&self) -> Arc<OldRows> {
+        let old_rows = Arc::new(OldRows::of(&self.new));
+        let mut readers = self.readers.lock();
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(&old_rows));
+        old_rows
     }
 
     /// Sets or deletes the row for a key, and describes the previous row. If the key is not in memory, calls
@@ -68,6 +92,7 @@ impl Rows {
             new,
             frozen: taken,
             oldest,
+            readers,
         } = self;
         let index = &mut index[shard_of(key.hash())];
         let newest = oldest.wrapping_add(taken.len() as u32);
@@ -86,6 +111,8 @@ impl Rows {
             return Ok(before);
         };
         if location.layer == newest {
+            let save = |reader: Arc<OldRows>| reader.save(new, location.at);
+            readers.get_mut().retain(|reader| reader.upgrade().map(save).is_some());
             return Ok(new.replace(location.at, key, row));
         }
         let before = layer(new, taken, location.layer.wrapping_sub(*oldest)).and_then(|layer| layer.row(location.at));
@@ -99,11 +126,19 @@ impl Rows {
         &self.new
     }
 
-    /// Freezes the dirty layer for a checkpoint and returns it. Later writes go to `next`.
-    pub(super) fn take(&mut self, mut next: Layer) -> Arc<Layer> {
+    /// Freezes the dirty layer for a checkpoint and returns it. Later writes go to `next`. If reads are open,
+    /// `view` is called for the rows of the earlier checkpoints.
+    pub(super) fn take(&mut self, mut next: Layer, view: impl Fn() -> Arc<dyn View>) -> Arc<Layer> {
         self.new.release_unused(&mut next);
         let taken = Arc::new(std::mem::replace(&mut self.new, next));
         self.frozen.push_back(taken.clone());
+        let mut sealed = None;
+        for reader in self.readers.get_mut().drain(..).filter_map(|reader| reader.upgrade()) {
+            reader.seal(sealed.get_or_insert_with(|| Sealed {
+                layer: taken.clone(),
+                below: view(),
+            }));
+        }
         taken
     }
 
@@ -204,9 +239,9 @@ mod tests {
         let mut rows = Rows::default();
         let first = put(&mut rows, 1, b"first");
         put(&mut rows, 2, b"early");
-        drop(rows.take(Layer::default()));
+        drop(rows.take(Layer::default(), || unreachable!()));
         assert!(first.is_none() && put(&mut rows, 1, b"second").is_some());
-        drop(rows.take(Layer::default()));
+        drop(rows.take(Layer::default(), || unreachable!()));
         assert_eq!(document(&rows, 1), Some(&b"second"[..]));
         let bytes_of_one = rows.frozen[1].memory_bytes() + rows.index_bytes();
         assert_eq!(rows.shrink(bytes_of_one).len(), 1);
@@ -229,7 +264,7 @@ mod tests {
         assert!(rows.index_bytes() > BYTES_MAX);
         for _ in 0..=SHARDS / SHRUNK_SHARDS {
             put(&mut rows, 1, b"recent");
-            drop(rows.take(Layer::default()));
+            drop(rows.take(Layer::default(), || unreachable!()));
             rows.shrink(BYTES_MAX);
         }
         assert!(rows.index_bytes() <= BYTES_MAX / 2);
@@ -243,7 +278,7 @@ mod tests {
             for key in 0..1_000 {
                 put(&mut rows, checkpoint * 1_000 + key, b"");
             }
-            drop(rows.take(Layer::default()));
+            drop(rows.take(Layer::default(), || unreachable!()));
             rows.shrink(0);
         }
         let positions: usize = rows.index.iter().map(HashTable::len).sum();

@@ -3,27 +3,35 @@
 
 use std::cmp::Ordering;
 
-use machine::{Row, TableId};
+use machine::{Row, StateError, TableId};
 use parking_lot::Mutex;
 
 use super::gaps::{Gaps, KeyRange};
 use super::layer::{Item, Ordered, Range};
-use super::{Backend, Error};
 use crate::limits::{STATE_GAP_ROWS_MIN, STATE_SCAN_RECORDED_ROWS};
+
+/// Walks a range of the checkpointed rows in the scan's direction, like [`Backend::walk`](super::Backend::walk).
+type WalkStored<'a> = dyn Fn(&KeyRange, &mut super::Walk<'_>) -> Result<(), StateError> + 'a;
 
 /// The data sources, table and direction of a scan.
 pub(super) struct Scan<'a> {
-    pub backend: &'a dyn Backend,
+    pub stored: &'a WalkStored<'a>,
     /// The in-memory layers, newest first. Rows of earlier checkpoints are in the backend.
     pub layers: &'a [Option<Ordered<'a>>; 2],
     pub gaps: &'a Mutex<Gaps>,
+    /// Receives a new gap, and the number of deleted rows in it.
+    pub record_gap: &'a dyn Fn(KeyRange, u64),
     pub table: TableId,
     pub reverse: bool,
 }
 
 impl Scan<'_> {
     /// Visits the rows in `range` until `visit` returns false.
-    pub(super) fn run(&self, mut range: KeyRange, visit: &mut dyn FnMut(&[u8], &Row) -> bool) -> Result<(), Error> {
+    pub(super) fn run(
+        &self,
+        mut range: KeyRange,
+        visit: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
         let mut walk = Walk {
             scan: self,
             visit,
@@ -54,8 +62,8 @@ impl Scan<'_> {
         }
     }
 
-    fn pass_all(&self, range: &KeyRange, walk: &mut Walk<'_, '_>) -> Result<(), Error> {
-        let (start, end) = (&range.start[..], range.end.as_deref());
+    fn pass_all(&self, range: &KeyRange, walk: &mut Walk<'_, '_>) -> Result<(), StateError> {
+        let (start, end) = range.bounds();
         let mut overlay = Overlay::new(self.layers, self.table, start, end, self.reverse);
         let mut pass = |removed: u64, item: Option<(&[u8], &Row)>| {
             walk.removed_below = removed;
@@ -72,7 +80,7 @@ impl Scan<'_> {
                 }
             }
         };
-        self.backend.walk(self.table, start, end, self.reverse, &mut pass)
+        (self.stored)(range, &mut pass)
     }
 }
 
@@ -122,7 +130,7 @@ impl Walk<'_, '_> {
         if let Some(until) = until {
             range.end_before(until, self.scan.reverse);
         }
-        self.scan.gaps.lock().add(self.scan.table, range, removed);
+        (self.scan.record_gap)(range, removed);
     }
 }
 

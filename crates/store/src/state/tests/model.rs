@@ -31,6 +31,8 @@ enum Action {
     Write,
     Finish,
     Crash,
+    /// Opens a read version in one of a few slots. Every later read is repeated on the open versions.
+    OpenVersion(usize),
     Scan {
         table: u32,
         start: u8,
@@ -54,6 +56,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::Write),
         2 => Just(Action::Finish),
         1 => Just(Action::Crash),
+        3 => (0..3_usize).prop_map(Action::OpenVersion),
         6 => (table(), key(), proptest::option::of(key()), any::<bool>(), 0..30_usize)
             .prop_map(|(table, start, end, reverse, limit)| Action::Scan { table, start, end, reverse, limit }),
     ]
@@ -88,6 +91,34 @@ fn scan(map: &Map, table: u32, start: &[u8], end: Option<&[u8]>, reverse: bool, 
     rows
 }
 
+fn check_read(read: &Action, rows: &dyn StateRead, model: &Map) {
+    match *read {
+        Action::Get { table, key } => {
+            let found = rows.get(TableId(table), &key_of(key)).unwrap();
+            assert_eq!(found.as_ref(), model.get(&(table, key_of(key))));
+        }
+        Action::Scan {
+            table,
+            start,
+            end,
+            reverse,
+            limit,
+        } => {
+            let end = end.map(key_of);
+            let end = end.as_deref();
+            let mut found = Vec::new();
+            let mut visit = |key: &[u8], row: &Row| {
+                found.push((key.to_vec(), row.clone()));
+                found.len() < limit
+            };
+            rows.scan(TableId(table), &key_of(start), end, reverse, &mut visit)
+                .unwrap();
+            assert_eq!(found, scan(model, table, &key_of(start), end, reverse, limit));
+        }
+        _ => unreachable!(),
+    }
+}
+
 fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
     let backend: Arc<dyn Backend> = Arc::new(TombstoneBackend::with_weight(weight));
     let mut state = State::open(backend.clone(), StateOptions { cache_bytes });
@@ -95,6 +126,7 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
     let mut checkpoint: Option<(Checkpoint, Map)> = None;
     let mut written: Option<Written> = None;
     let mut durable = Map::new();
+    let mut versions: BTreeMap<usize, (ReadVersion, Map)> = BTreeMap::new();
     for action in actions {
         match action {
             Action::Put { table, key, document } => {
@@ -106,9 +138,12 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
                 state.delete(TableId(table), &key_of(key));
                 model.remove(&(table, key_of(key)));
             }
-            Action::Get { table, key } => {
-                let found = state.get(TableId(table), &key_of(key)).unwrap();
-                assert_eq!(found.as_ref(), model.get(&(table, key_of(key))));
+            Action::OpenVersion(slot) => drop(versions.insert(slot, (state.read_version(), model.clone()))),
+            Action::Get { .. } | Action::Scan { .. } => {
+                versions
+                    .values()
+                    .for_each(|(version, model)| check_read(&action, version, model));
+                check_read(&action, &state, &model);
             }
             Action::Replace { table, key, document } => {
                 let row = document.map(row_of);
@@ -140,27 +175,9 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
             }
             Action::Crash => {
                 (checkpoint, written) = (None, None);
+                versions.clear();
                 state = State::open(backend.clone(), StateOptions { cache_bytes });
                 model = durable.clone();
-            }
-            Action::Scan {
-                table,
-                start,
-                end,
-                reverse,
-                limit,
-            } => {
-                let end = end.map(key_of);
-                let end = end.as_deref();
-                let mut found = Vec::new();
-                let mut visit = |key: &[u8], row: &Row| {
-                    found.push((key.to_vec(), row.clone()));
-                    found.len() < limit
-                };
-                state
-                    .scan(TableId(table), &key_of(start), end, reverse, &mut visit)
-                    .unwrap();
-                assert_eq!(found, scan(&model, table, &key_of(start), end, reverse, limit));
             }
         }
     }

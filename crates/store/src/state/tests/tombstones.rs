@@ -206,7 +206,7 @@ fn gaps_have_minimum_size_and_bounded_count() {
         (0..rows * step).for_each(|key| put(&mut state, key));
         let gone = (0..rows * step).filter(|key| (1..=removed).contains(&(key % step)));
         gone.for_each(|key| state.delete(TABLE, &key.to_be_bytes()));
-        let known = |state: &State| state.gaps.lock().count(TABLE);
+        let known = |state: &State| state.memory.read().gaps.lock().count(TABLE);
         // A long scan records only the gaps near its start.
         assert_eq!(first(&state, 0, false, usize::MAX).len() as u32 % rows, 0);
         let at_once = if removed == step - 1 {
