@@ -170,6 +170,10 @@ impl<'a> RecordedHost<'a> {
 }
 
 impl Applications for RecordedHost<'_> {
+    fn fuel_charged(&self) -> u64 {
+        self.host.fuel_charged()
+    }
+
     fn call(
         &mut self,
         manifest: &Manifest,

@@ -255,6 +255,8 @@ pub const CHANGES_RETAINED_MAX: usize = 1000;
 pub const RECENT_VERSIONS_RETAINED: usize = 10;
 /// The fuel limit of one call to `apply`, `query` or `migrate`. The meter charges one unit per instruction.
 pub const FUEL_MAX: u64 = 200_000_000;
+/// The fuel of one application in one entry from which its remaining commands are deferred. It applies from level 5.
+pub const ENTRY_FUEL_BUDGET: u64 = 2 * FUEL_MAX;
 /// The maximum call depth of a guest, in units of the meter.
 pub const DEPTH_MAX: u64 = 16 << 20;
 /// The maximum size of a guest's memory, in pages of 64 KiB.

@@ -43,6 +43,10 @@ impl Machine {
             Body::ReportBackupConfiguration(report) => backups::report(self.catalog_mut(), index, report),
             Body::Tick => self.expire_keys(index, world.txn)?,
             Body::SetRandomSecret(secret) => self.set_random_secret(index, secret),
+            Body::ResumeCommands => {
+                self.end_deferral(crate::command::fuel_budget::Proposer::Requests);
+                Decision::Done { index }
+            }
             Body::RequestBackup(_) => Decision::Done { index },
             Body::RaiseLevel(level) => self.raise_level(index, with_all_members(level), &*world.txn)?,
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),

@@ -51,6 +51,7 @@ impl Machine {
         if let Some(reason) = self.level_unknown(world.level_max) {
             return Err(Stop::Park(reason));
         }
+        self.entry_fuel.clear();
         let mut reader = Reader::new(payload);
         let entry = match Head::read(&mut reader) {
             Ok(Some(head)) if !self.catalog.serves() => return Ok(self.discard_fenced(index, head.time)),

@@ -93,14 +93,31 @@ impl Machine {
         (value, is_ahead_of_log)
     }
 
+    /// Updates `copy` so that it serves `read` as this state machine does now. The cost does not depend on the state's size,
+    /// except for [`Read::Usage`].
+    pub fn copy_for_read(&self, read: &Read, copy: &mut Machine) {
+        self.copy_position(copy);
+        match read {
+            Read::InLayout { read, .. } => self.copy_for_read(read, copy),
+            Read::Usage { .. } => copy.usage.clone_from(&self.usage),
+            Read::RequestKey { .. } => copy.request_keys.clone_from(&self.request_keys),
+            Read::Get { .. }
+            | Read::Scan { .. }
+            | Read::Remainders { .. }
+            | Read::FailedImports { .. }
+            | Read::Query { .. }
+            | Read::QueryWithRetainedTable { .. } => {}
+        }
+    }
+
     fn read_without_application(&self, read: &Read, state: &dyn StateRead) -> Result<ReadValue, ReadError> {
-        let Read::RequestKey { id } = read else {
+        let Read::RequestKey { id, holder } = read else {
             return Err(nested_layout());
         };
-        let record = self
-            .find_key(*id, state)
-            .map_err(|error| ReadError::Unavailable(error.to_string()))?;
-        match self.key_obstacle(Some(crate::DOCUMENTS)).filter(|_| record.is_none()) {
+        let unavailable = |error: crate::StateError| ReadError::Unavailable(error.to_string());
+        let record = self.find_key(*id, state).map_err(unavailable)?;
+        let obstacle = self.key_obstacle_for(crate::DOCUMENTS, || *holder, state);
+        match obstacle.map_err(unavailable)?.filter(|_| record.is_none()) {
             Some(obstacle) => Err(ReadError::Failed(obstacle.into())),
             None => Ok(ReadValue::Document(record.map(|_| bytes::Bytes::new()))),
         }

@@ -24,6 +24,9 @@ impl Machine {
         index.encode(&mut self.trail);
         let mut replies = Vec::with_capacity(requests.len());
         for (position, request) in requests.iter().enumerate() {
+            if self.defers(crate::command::fuel_budget::Proposer::Requests, request.application) {
+                break;
+            }
             let reply = self.deduplicate(index, request, world, |machine, world| {
                 if let Some(denied) = machine.denied(request) {
                     return Ok(denied);

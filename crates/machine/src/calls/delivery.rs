@@ -45,7 +45,7 @@ impl Machine {
         (applications.into_iter()).try_for_each(|application| self.require_code_of(application, world))
     }
 
-    /// Applies the progress that the leader reports. After a `then` command has exhausted its fuel, the application's
+    /// Applies the progress that the leader reports. After a `then` command has exhausted its fuel or the entry's budget, the application's
     /// remaining results are ignored, and the leader proposes them again.
     pub(crate) fn update_calls(
         &mut self,
@@ -87,7 +87,7 @@ impl Machine {
                     begun.unsent_in = None;
                     self.replace_call(key, Some(&call), Some(begun), world)?;
                 }
-                _ if self.has_exhausted_fuel(&named.application) => {}
+                _ if self.has_exhausted_fuel(&named.application) || self.has_used_budget(&named.application) => {}
                 (Step::End { result }, None) => self.deliver((index, position), &named.key, call, result, world)?,
                 (Step::Redeliver, Some(failure)) if call.awaits_redelivery(&self.catalog) => {
                     let result = failure.result.clone();

@@ -7,6 +7,7 @@ mod calls;
 mod checks;
 pub(crate) mod context;
 pub(crate) mod expiry;
+pub(crate) mod fuel_budget;
 pub(crate) mod imports;
 mod indexes;
 pub(crate) mod internal;

@@ -208,6 +208,7 @@ impl Machine {
             self.position.time,
         );
         let at = CommandPosition { index, position };
+        let fuel_before = world.applications.fuel_charged();
         world.applications.begin_command();
         let outcome = reported(self.call(&tables, at, request, &upcasts, world, Keep::Effects)?, world);
         let before = match &outcome {
@@ -218,6 +219,8 @@ impl Machine {
             Outcome::Refused(reply) => self.count_refusal(index, position, reply, request, world)?,
             Outcome::Applied(_) | Outcome::SessionExpired => None,
         };
+        let fuel = world.applications.fuel_charged().wrapping_sub(fuel_before);
+        self.entry_fuel.charge(request.application, position, fuel);
         if before.is_some() {
             self.after_switch(index, world)?;
         }

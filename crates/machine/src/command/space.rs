@@ -1,4 +1,4 @@
-//! Predicts the effect of a command on disk space, so that a full node can accept deletions. It is not part of apply.
+//! Runs a command without storing its effects, to predict its effect on disk space or to load its rows. It is not part of apply.
 
 use std::collections::BTreeSet;
 
@@ -29,15 +29,7 @@ impl Machine {
         {
             return true;
         }
-        let request = RequestView {
-            caller: request.caller.clone(),
-            request_key: request.request_key.as_deref(),
-            idempotency_key: None,
-            application: &request.application,
-            command: &request.command,
-            version: request.version,
-            payload: &request.payload,
-        };
+        let request = view_of(request);
         if self.has_key(&request, state) {
             return true;
         }
@@ -64,6 +56,36 @@ impl Machine {
             ))
         });
         sizes.is_ok_and(|(added, removed)| added == 0 || added < removed)
+    }
+
+    /// Returns the parts of this state machine that [`Machine::touch_rows`] needs.
+    #[must_use]
+    pub fn copy_for_prefetch(&self) -> Machine {
+        let mut copy = Machine::default();
+        self.copy_position(&mut copy);
+        copy
+    }
+
+    /// Reads the rows that a command would read or replace, and discards them.
+    pub fn touch_rows(
+        &self,
+        request: &Request,
+        state: &dyn StateRead,
+        applications: &mut dyn Applications,
+        converter: &mut dyn Applications,
+    ) {
+        let request = view_of(request);
+        let Some(tables) = Tables::of(&self.catalog, request.application) else {
+            return;
+        };
+        if self.has_key(&request, state) {
+            return;
+        }
+        let effects = self.effects_of(&request, &tables, state, applications, converter);
+        for (table, key, _) in effects.iter().flat_map(|effects| effects.writes.all()) {
+            // Apply reports a read that fails again.
+            state.get(table, key).ok();
+        }
     }
 
     fn next_origin<'r>(&self, request: &RequestView<'r>) -> WriteOrigin<'r> {
@@ -99,6 +121,18 @@ impl Machine {
             .ok()?;
         path.finish_call(&mut outcome);
         matches!(outcome, CallOutcome::Done(_)).then(|| path.take_writes().effects)
+    }
+}
+
+fn view_of(request: &Request) -> RequestView<'_> {
+    RequestView {
+        caller: request.caller.clone(),
+        request_key: request.request_key.as_deref(),
+        idempotency_key: None,
+        application: &request.application,
+        command: &request.command,
+        version: request.version,
+        payload: &request.payload,
     }
 }
 

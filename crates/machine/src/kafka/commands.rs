@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 
 use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
+use crate::command::fuel_budget::Proposer;
 use crate::command::run::required_upcasts;
 use crate::command::tables::Tables;
 use crate::tables::model::json::quoted;
@@ -58,21 +59,27 @@ fn invalid(reason: &str) -> KafkaError {
 }
 
 impl ApplyContext<'_, '_> {
+    /// Runs the records until the application has used its budget. `is_started` means that earlier ones of their batch have run.
     pub(super) fn run_commands(
         &mut self,
         caller: Option<&Caller>,
         application: &str,
         records: &[Record],
+        is_started: bool,
     ) -> Result<Offset, OperationError> {
-        let requests = self.commands_in(caller, application, records)?;
+        let requests = self.commands_in(caller, application, records, is_started)?;
         let (index, stream) = (self.index, replies_of(application));
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
-        for (record, request) in records.iter().zip(requests) {
+        for (done, (record, request)) in records.iter().zip(requests).enumerate() {
+            if self.machine.defers(Proposer::Kafka, application) {
+                self.commands_left = (records.len() - done) as u32;
+                break;
+            }
             let position = self.machine.commands_run.len();
-            let outcome = self
-                .machine
-                .run(index, position, &request, self.world)
-                .map_err(OperationError::Stop)?;
+            let outcome = match is_started.then(|| self.machine.denied(&request)).flatten() {
+                Some(denied) => denied,
+                None => (self.machine.run(index, position, &request, self.world)).map_err(OperationError::Stop)?,
+            };
             let reply = Reply { index, outcome };
             reply.encode_for_digest(&self.machine.catalog, &mut self.machine.trail);
             let value = format!(
@@ -89,12 +96,13 @@ impl ApplyContext<'_, '_> {
     }
 
     /// Converts the records to requests and validates them. A batch has only one error code, so one invalid record
-    /// rejects the whole batch.
+    /// rejects the whole batch. Once a batch has started, such a record fails alone.
     fn commands_in<'r>(
         &self,
         caller: Option<&Caller>,
         application: &'r str,
         records: &'r [Record],
+        is_started: bool,
     ) -> Result<Vec<RequestView<'r>>, KafkaError> {
         let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         if self.machine.importing_change(application).is_some() {
@@ -105,6 +113,9 @@ impl ApplyContext<'_, '_> {
         let shared = caller.cloned().map(Arc::new);
         let checked = records.iter().map(|record| {
             let request = record.as_command(application, shared.clone())?;
+            if is_started {
+                return Ok(request);
+            }
             let permission = self.machine.permission_for(&request);
             self.require(caller, &permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
             let rejected = |failure: Failure| invalid(&failure.message());

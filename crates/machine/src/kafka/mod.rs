@@ -27,6 +27,8 @@ mod source;
 mod topic;
 mod transactions;
 
+use std::collections::BTreeMap;
+
 pub use crate::streams::model::is_partition;
 pub use compacted::records;
 pub use config::{CONFIGS, Config, ConfigValues};
@@ -50,6 +52,8 @@ pub use producer_index::producers;
 pub use source::{COMMANDS, Source};
 pub use transactions::{aborted, transactions};
 
+use self::produce::Append;
+use crate::command::fuel_budget::Proposer;
 use crate::log::codec::Codec;
 use crate::security::model::action;
 use crate::{Action, Caller, Decision, Index, Machine, StateError, Stop, World, limits};
@@ -87,6 +91,8 @@ struct ApplyContext<'a, 'w> {
     index: Index,
     /// See [`limits::KAFKA_REPLIES_BYTES_MAX`].
     reply_bytes_left: usize,
+    /// The number of commands that the current operation has deferred.
+    commands_left: u32,
     /// The buffer in which rows are encoded.
     scratch: Vec<u8>,
     /// The partition that was cleaned last, and the kind of its rows for the newest offsets.
@@ -100,6 +106,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
             world,
             index,
             reply_bytes_left: limits::KAFKA_REPLIES_BYTES_MAX,
+            commands_left: 0,
             scratch: Vec::new(),
             newest_kind: None,
         }
@@ -135,7 +142,7 @@ impl Machine {
     /// that.
     pub(crate) fn require_kafka(&self, requests: &[Request], world: &mut World<'_>) -> Result<(), Stop> {
         for request in requests {
-            if let Operation::Produce { produce } = &request.operation
+            if let Operation::Produce { produce } | Operation::ContinueCommands { produce, .. } = &request.operation
                 && let Some(Source::Commands { application }) = self.catalog.source(&produce.topic)
             {
                 self.require_code_of(application, world)?;
@@ -152,12 +159,17 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         self.trail.clear();
         let mut entry = ApplyContext::new(self, index, world);
-        let mut replies = Vec::with_capacity(requests.len());
+        let (mut replies, mut left) = (Vec::with_capacity(requests.len()), BTreeMap::new());
         for (position, Request { caller, operation }) in requests.into_iter().enumerate() {
             let caller = caller.as_ref();
             let done = match operation {
                 Operation::NewProducer => entry.new_producer(position, caller),
-                Operation::Produce { produce } => entry.produce(caller, produce, false),
+                Operation::Produce { produce } => entry.produce(caller, produce, Append::Plain),
+                Operation::ContinueCommands { produce, done } => entry.produce(caller, produce, Append::After(done)),
+                Operation::ResumeCommands => {
+                    entry.machine.end_deferral(Proposer::Kafka);
+                    Ok(0)
+                }
                 Operation::Group { group, step } => entry.step_group(caller, &group, step),
                 Operation::Transaction { id, step } => entry.step_transaction(position, caller, &id, step),
                 Operation::SetOffline { nodes } => entry.update_brokers(|brokers| brokers.offline = nodes),
@@ -172,8 +184,16 @@ impl Machine {
             };
             (Code::of(&reply).0, *reply.as_ref().unwrap_or(&0)).encode(&mut entry.machine.trail);
             replies.push(reply);
+            if let count @ 1.. = std::mem::take(&mut entry.commands_left) {
+                count.encode(&mut entry.machine.trail);
+                left.insert(position as u32, count);
+            }
         }
         self.end_commands(world);
-        Ok(Decision::Completed(replies))
+        Ok(if left.is_empty() {
+            Decision::Completed(replies)
+        } else {
+            Decision::Deferred { results: replies, left }
+        })
     }
 }

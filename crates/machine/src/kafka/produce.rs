@@ -3,15 +3,25 @@
 use bytes::Bytes;
 
 use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source, TransactionRole};
+use crate::command::fuel_budget::Proposer;
 use crate::log::codec::put_bytes;
 use crate::{Action, Caller, Offset, Right, StateError};
+
+/// The way in which a batch is appended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Append {
+    Plain,
+    Transactional,
+    /// The operation omits this many commands of its batch, which have run.
+    After(u32),
+}
 
 impl ApplyContext<'_, '_> {
     pub(super) fn produce(
         &mut self,
         caller: Option<&Caller>,
         produce: Produce,
-        is_transactional: bool,
+        append: Append,
     ) -> Result<u64, OperationError> {
         let Produce {
             topic,
@@ -28,12 +38,22 @@ impl ApplyContext<'_, '_> {
             ProducePayload::Batch { count, .. } => *count,
             ProducePayload::Records { records } => records.len() as u32,
         };
+        let omitted = match (append, source) {
+            (_, Source::Commands { application }) if self.machine.defers(Proposer::Kafka, application) => {
+                self.commands_left = count;
+                return Ok(0);
+            }
+            (Append::After(done), Source::Commands { .. }) => done,
+            (Append::After(_), _) => return Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
+            (Append::Plain | Append::Transactional, _) => 0,
+        };
+        let is_transactional = append == Append::Transactional;
         let producer = sequenced.map(|sequenced| sequenced.producer);
         let role = match producer {
             Some(producer) if is_transactional => TransactionRole::Data { producer },
             Some(_) | None => TransactionRole::None,
         };
-        let append = |entry: &mut Self| {
+        let append = |entry: &mut Self, done: u32| {
             if !is_transactional && producer.is_some_and(|producer| entry.machine.kafka.is_open(&stream, producer)) {
                 let reason = "the producer has an open transaction, but the batch is not transactional";
                 return Err(Code::INVALID_TXN_STATE.with_reason(reason).into());
@@ -51,7 +71,9 @@ impl ApplyContext<'_, '_> {
             }
             match (source, load) {
                 (Source::Commands { application }, ProducePayload::Records { records }) => {
-                    entry.run_commands(caller, application, &records)
+                    let rest = done.checked_sub(omitted).and_then(|done| records.get(done as usize..));
+                    let rest = rest.ok_or(Code::OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+                    entry.run_commands(caller, application, rest, done > 0)
                 }
                 (Source::Plain(topic), ProducePayload::Records { records }) if topic.is_compacted() => {
                     entry.append_records(topic, &stream, records, role)
@@ -65,9 +87,10 @@ impl ApplyContext<'_, '_> {
                 _ => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
             }
         };
+        let count = count.saturating_add(omitted);
         let base = match sequenced {
             Some(sequenced) => self.append_once(caller, &topic, partition, sequenced, count, append)?,
-            None => append(self)?,
+            None => append(self, omitted)?,
         };
         self.machine.mark_topic_modified(&topic);
         Ok(base.0)

@@ -3,13 +3,17 @@
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, read, scan};
-use super::{ApplyContext, Code, OperationError, PartitionProducer, ProducerEpoch, Sequenced, Source, name_of};
+use super::{
+    ApplyContext, Code, KafkaError, OperationError, PartitionProducer, ProducerEpoch, Sequenced, Source, name_of,
+};
 use crate::log::codec::Codec;
 use crate::migration::model::precopy::Loss;
-use crate::{Caller, Catalog, Index, Offset, StateError, StateRead, TimeMs, limits, record};
+use crate::{Caller, Catalog, Feature, Index, Offset, StateError, StateRead, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
+/// The base offset of a batch whose replies are not contiguous. It is -1 in the protocol.
+const UNKNOWN_OFFSET: Offset = Offset(u64::MAX);
 
 struct Producer {
     principal: String,
@@ -41,6 +45,31 @@ record!(Appended {
     base,
     topic
 });
+
+impl Appended {
+    /// Returns whether this is the part of `batch` that has run before the rest was deferred.
+    fn is_start_of(&self, batch: &Appended) -> bool {
+        (self.topic, self.epoch, self.first) == (batch.topic, batch.epoch, batch.first)
+            && (1..batch.count).contains(&self.count)
+    }
+
+    /// Checks that this batch continues the sequence of its producer's `last` one.
+    fn require_after(&self, last: Option<&Appended>, has_full_history: bool) -> Result<(), KafkaError> {
+        let Appended { epoch, first, .. } = *self;
+        let expected = match last {
+            Some(last) if epoch < last.epoch => return Err(Code::INVALID_PRODUCER_EPOCH.into()),
+            Some(last) if last.topic != self.topic && first == 0 => 0,
+            Some(last) if epoch == last.epoch => last.first.wrapping_add(last.count) & SEQUENCE_MASK,
+            None if !has_full_history => first,
+            Some(_) | None => 0,
+        };
+        if first != expected {
+            let reason = format!("the batch starts at sequence {first}, but sequence {expected} was expected");
+            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason));
+        }
+        Ok(())
+    }
+}
 
 impl ApplyContext<'_, '_> {
     pub(super) fn new_producer(&mut self, position: usize, caller: Option<&Caller>) -> Result<u64, OperationError> {
@@ -101,7 +130,7 @@ impl ApplyContext<'_, '_> {
     }
 
     /// Appends a batch at most once, and returns its base offset. For a retry, returns the original offset without
-    /// calling `append`.
+    /// calling `append`. If the first commands of the batch have run before, `append` receives their number.
     pub(super) fn append_once(
         &mut self,
         caller: Option<&Caller>,
@@ -109,7 +138,7 @@ impl ApplyContext<'_, '_> {
         partition: u32,
         sequenced: Sequenced,
         count: u32,
-        append: impl FnOnce(&mut Self) -> Result<Offset, OperationError>,
+        append: impl FnOnce(&mut Self, u32) -> Result<Offset, OperationError>,
     ) -> Result<Offset, OperationError> {
         let Sequenced {
             producer: id,
@@ -129,7 +158,9 @@ impl ApplyContext<'_, '_> {
         // sequence and others restart at 0.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
         self.adopt_copy(&key)?;
-        let batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
+        let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
+        let can_continue = matches!(self.machine.catalog.source(topic), Some(Source::Commands { .. }))
+            && self.machine.catalog.has(Feature::FuelBudgets);
         let topic = self
             .machine
             .catalog
@@ -142,25 +173,29 @@ impl ApplyContext<'_, '_> {
         {
             return Ok(retried.base);
         }
-        let expected = match batches.last() {
-            Some(last) if epoch < last.epoch => return Err(Code::INVALID_PRODUCER_EPOCH.into()),
-            Some(last) if last.topic != topic && first == 0 => 0,
-            Some(last) if epoch == last.epoch => last.first.wrapping_add(last.count) & SEQUENCE_MASK,
-            None if !is_whole => first,
-            Some(_) | None => 0,
-        };
-        if first != expected {
-            let reason = format!("the batch starts at sequence {first}, but sequence {expected} was expected");
-            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason).into());
-        }
-        let base = append(self)?;
-        let appended = Appended {
+        let mut appended = Appended {
             epoch,
             first,
             count,
-            base,
+            base: Offset(0),
             topic,
         };
+        if let Some(started) = batches
+            .last_mut()
+            .filter(|last| can_continue && last.is_start_of(&appended))
+        {
+            let next = append(self, started.count)?;
+            if next.0.checked_sub(started.count.into()) != Some(started.base.0) {
+                started.base = UNKNOWN_OFFSET;
+            }
+            started.count = count - self.commands_left;
+            let base = started.base;
+            self.put(&key, &batches)?;
+            return Ok(base);
+        }
+        appended.require_after(batches.last(), is_whole)?;
+        let base = append(self, 0)?;
+        (appended.base, appended.count) = (base, count - self.commands_left);
         self.remember_batch(&key, batches, appended)?;
         match known {
             Some(known) if known.used == self.machine.time() => return Ok(base),

@@ -162,8 +162,18 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Fails like [`Reader::count`], and returns [`Error::Invalid`] if the string is not UTF-8.
     pub fn text(&mut self) -> Result<&'a str, Error> {
+        self.text_like("")
+    }
+
+    /// Like [`Reader::text`], but skips the validation if the string equals `likely`.
+    #[inline]
+    pub(crate) fn text_like(&mut self, likely: &'a str) -> Result<&'a str, Error> {
         let at = self.at;
-        std::str::from_utf8(self.bytes()?).map_err(|_| Error::Invalid {
+        let bytes = self.bytes()?;
+        if bytes == likely.as_bytes() {
+            return Ok(likely);
+        }
+        std::str::from_utf8(bytes).map_err(|_| Error::Invalid {
             at,
             what: "a string is not valid UTF-8",
         })

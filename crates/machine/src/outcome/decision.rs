@@ -124,6 +124,14 @@ pub enum Decision {
     Registered(NodeId),
     /// The result of each Kafka request, in order.
     Completed(Vec<crate::kafka::OperationResult>),
+    /// Like [`Decision::Completed`], but some batches of commands have not run completely. Neither will later ones,
+    /// until [`crate::kafka::Operation::ResumeCommands`].
+    Deferred {
+        /// The offset of a batch is meaningless if none of its commands has run.
+        results: Vec<crate::kafka::OperationResult>,
+        /// The number of deferred commands, by the position of their request.
+        left: std::collections::BTreeMap<u32, u32>,
+    },
     /// The entry was refused and had no effect. The reason is the same on every node.
     Refused {
         /// A stable error code.
@@ -150,6 +158,11 @@ impl Codec for Decision {
                 out.push(6);
                 return replies.encode(out);
             }
+            Decision::Deferred { results, left } => {
+                out.push(8);
+                results.encode(out);
+                return left.encode(out);
+            }
             Decision::Refused { code, reason } => {
                 out.push(5);
                 (*code).to_owned().encode(out);
@@ -163,6 +176,10 @@ impl Codec for Decision {
         let kind = reader.byte()?;
         if kind == 6 {
             return Codec::decode(reader).map(Decision::Completed);
+        }
+        if kind == 8 {
+            let (results, left) = (Codec::decode(reader)?, Codec::decode(reader)?);
+            return Ok(Decision::Deferred { results, left });
         }
         if kind == 5 {
             let code = known(&String::decode(reader)?);
@@ -211,6 +228,10 @@ mod tests {
             Decision::Planned(ChangeId(9)),
             Decision::Registered(NodeId(2)),
             Decision::Completed(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.with_reason("no"))]),
+            Decision::Deferred {
+                results: vec![Ok(7)],
+                left: [(0, 3)].into(),
+            },
             refused("unknown_change", "there is no change 5"),
         ];
         for decision in decisions {

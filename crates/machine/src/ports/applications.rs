@@ -170,6 +170,12 @@ pub trait Applications {
         Ok(())
     }
 
+    /// Returns the wrapping sum of the fuel that all calls were charged. The difference across a command is the same on
+    /// every node, and counts against the entry's budget.
+    fn fuel_charged(&self) -> u64 {
+        0
+    }
+
     /// Reports, for monitoring, that a command is about to run.
     fn begin_command(&mut self) {}
 

@@ -1,11 +1,11 @@
 //! Submitting commands and control entries to the log, and their results.
 
 use super::Pending;
-use crate::{Body, Decision, NodeId, Reply, Request, record};
+use crate::{Body, Decision, NodeId, Reply, Request, Term, record};
 
-/// The maximum number of requests in an atomic batch.
+/// The maximum number of requests in one call of [`Commands::submit_batch`].
 pub const ATOMIC_BATCH_COMMANDS_MAX: usize = 1024;
-/// The maximum size of an atomic batch, measured with [`Request::encoded_bytes_max`]. A batch of one request may be
+/// The maximum size of such a batch, measured with [`Request::encoded_bytes_max`]. A batch of one request may be
 /// larger.
 pub const ATOMIC_BATCH_BYTES_MAX: usize = 256 << 10;
 
@@ -72,13 +72,32 @@ pub enum SubmitError {
     Unavailable(String),
 }
 
+/// Identifies a client's connection on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConnectionId(pub u64);
+
+/// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LeaderTerm {
+    /// The term in which this node is the leader.
+    pub term: Term,
+    /// Number of fences so far ([`crate::Service::fences`]). Requests after a fence are void, so a request that was
+    /// accepted before a fence must not be proposed later.
+    pub fences: u64,
+}
+
 /// Submits commands and control entries to the log. Only the leader accepts them.
 pub trait Commands: Send + Sync {
     /// Submits a request and waits for its reply.
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>>;
-    /// Submits requests atomically, in one entry, and returns their replies in the same order.
+    /// Submits requests after the connection's earlier ones, and returns their replies in the same order. The result is
+    /// [`SubmitError::OutcomeUnknown`] if only some of them were applied.
     /// [`ATOMIC_BATCH_COMMANDS_MAX`] and [`ATOMIC_BATCH_BYTES_MAX`] limit the batch.
-    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
+    fn submit_batch<'a>(
+        &'a self,
+        connection: ConnectionId,
+        requests: &'a [Request],
+    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
     /// Submits requests in order, and returns their pending results in the same order. The leader accepts them only
     /// while its leadership is uninterrupted.
     ///
@@ -87,6 +106,16 @@ pub trait Commands: Send + Sync {
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>>;
     /// Proposes a control entry and waits for its result.
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>>;
+    /// Queues a control entry of clients before it returns, and returns its pending result. The entries of one
+    /// `leader_term` are applied in the order of these calls, and none is applied without the earlier ones.
+    ///
+    /// # Errors
+    /// Fails if the entry was not queued.
+    fn propose_in(
+        &self,
+        leader_term: LeaderTerm,
+        body: Body,
+    ) -> Result<Pending<'_, Result<Decision, SubmitError>>, SubmitError>;
 }
 
 /// Forwards submissions from a follower to the leader over their peer connection. This is available from level 2 on

@@ -130,6 +130,8 @@ pub enum ProblemKind {
     CallsDelayed,
     /// A background task of a node has recently panicked.
     TaskFailing,
+    /// Slow commands use most of the applier's time.
+    ApplierBusy,
     /// A node's log writes or its applier make no progress.
     MemberStalled,
     /// The leader has work, but commits nothing.

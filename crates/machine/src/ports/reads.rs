@@ -42,7 +42,7 @@ pub enum Read {
     /// A [`Read::Get`] or [`Read::Scan`] in the layout of a named version.
     InLayout { read: Box<Read>, layout: ExpectedLayout },
     /// An empty document if the request key with this id is stored. It fails if the key is new and would be rejected.
-    RequestKey { id: u128 },
+    RequestKey { id: u128, holder: u64 },
     /// The counts of the commands that an application's clients have sent.
     Usage {
         /// The application's name.

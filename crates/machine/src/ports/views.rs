@@ -16,8 +16,8 @@ pub struct ReadView {
 
 /// The views of one node.
 pub trait ReadViews: Send + Sync {
-    /// Opens a view of the applied state.
-    fn open(&self) -> Pending<'_, Result<ReadView, ReadError>>;
+    /// Opens a view of the applied state for a principal. At the limit of views, it waits briefly.
+    fn open(&self, principal: String) -> Pending<'_, Result<ReadView, ReadError>>;
     /// Returns a view unless it is closed, and restarts its idle time.
     fn find(&self, id: u64) -> Option<ReadView>;
     /// Performs a read as of the view's index.

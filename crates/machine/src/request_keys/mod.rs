@@ -8,18 +8,22 @@ mod transfer;
 
 use sha2::{Digest as _, Sha256};
 
-use self::model::{Record, load_record, numbers_of};
+use self::model::{Record, held_bytes, load_record, numbers_of};
 use crate::outcome::owner::Owner;
 use crate::tables::model::json;
 use crate::{
-    Caller, Catalog, Cause, DOCUMENTS, Decision, FailureCode, Index, Machine, Outcome, Reply, RequestView, Setting,
-    StateError, StateRead, StateTxn, Stop, TimeMs, World,
+    Caller, Catalog, Cause, DOCUMENTS, Decision, FailureCode, Feature, Index, Machine, Outcome, Reply, RequestView,
+    Setting, StateError, StateRead, StateTxn, Stop, TimeMs, World,
 };
 
 // These values determine replicated state. Changing one requires a new level.
 /// The lifetime of a key, unless a setting overrides it.
 pub const DEFAULT_SECONDS: u64 = 24 * 3600;
 const DEFAULT_BYTES_MAX: u64 = 1 << 30;
+/// The reserve beyond the limit is this fraction of it.
+const RESERVE_DIVISOR: u64 = 4;
+/// A principal may use the reserve while it holds less than this fraction of the limit.
+const FEW_DIVISOR: u64 = 32;
 const DELETIONS_PER_KEY: usize = 16;
 const DELETIONS_PER_TICK: usize = 512;
 /// The number of bytes at the start of a keyed upload's id that identify its content. The others are random.
@@ -78,15 +82,34 @@ impl Machine {
             return Ok(Some(record.reply));
         }
         self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
-        let obstacle = self.key_obstacle(Some(request.application));
+        let obstacle = self.key_obstacle_for(request.application, || key_holder(request.caller.as_deref()), txn)?;
         if obstacle.is_some() && !std::mem::replace(&mut self.request_keys.has_rejected, true) {
             self.save_key_summary(txn)?;
         }
         Ok(obstacle.map(failed))
     }
 
-    /// Returns the reason why a new key would be rejected for an application or, given `None`, for any application.
-    pub(crate) fn key_obstacle(&self, application: Option<&str>) -> Option<Cause> {
+    /// Returns the reason why a principal's new key would be rejected.
+    pub(crate) fn key_obstacle_for(
+        &self,
+        application: &str,
+        holder: impl FnOnce() -> u64,
+        state: &dyn StateRead,
+    ) -> Result<Option<Cause>, StateError> {
+        let obstacle = self.key_obstacle(Some(application));
+        if let Some(Cause::KeysFull { bytes_max }) = obstacle
+            && self.catalog.has(Feature::KeyReserve)
+            && self.request_keys.bytes < bytes_max + bytes_max / RESERVE_DIVISOR
+            && held_bytes(state, holder())? < bytes_max.div_ceil(FEW_DIVISOR)
+        {
+            return Ok(None);
+        }
+        Ok(obstacle)
+    }
+
+    /// Returns the reason why a new key would be rejected for an application or, given `None`, for any application. It
+    /// ignores the reserve.
+    fn key_obstacle(&self, application: Option<&str>) -> Option<Cause> {
         let bytes_max = self
             .catalog
             .setting(Setting::IdempotencyKeyBytes)
@@ -148,6 +171,7 @@ impl Machine {
             reply: reply.clone(),
             copied_by: None,
             owner: self.catalog.reply_owner(request),
+            holder: (self.catalog.has(Feature::KeyReserve)).then(|| key_holder(request.caller.as_deref())),
         };
         self.add_key(&record, txn)
     }
@@ -176,6 +200,12 @@ fn id_of(request: &RequestView<'_>) -> u128 {
 #[must_use]
 pub fn key_id(caller: Option<&Caller>, key: &str) -> u128 {
     hash(&[caller.map_or("", |caller| &caller.name).as_bytes(), key.as_bytes()])
+}
+
+/// Returns the hash under which the size of a principal's keys is counted.
+#[must_use]
+pub fn key_holder(caller: Option<&Caller>) -> u64 {
+    hash(&[caller.map_or("", |caller| &caller.name).as_bytes()]) as u64
 }
 
 fn fingerprint(request: &RequestView<'_>) -> u128 {

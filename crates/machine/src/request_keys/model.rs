@@ -17,6 +17,8 @@ const BY_ID: u8 = 2;
 pub(super) const BY_TIME: u8 = 3;
 /// The key prefix of the owner index. An application's hash, a collection's hash or zero, and a record's number follow.
 const BY_OWNER: u8 = 4;
+/// The key prefix of the size of one principal's keys. The principal's hash follows.
+const BY_HOLDER: u8 = 5;
 /// The accounted size of a key without its reply.
 const KEY_BYTES: u64 = 128;
 
@@ -38,6 +40,8 @@ pub(crate) struct Record {
     pub copied_by: Option<ChangeId>,
     /// `None` for a reply from before level 5. It is part of a [`StoredRecord`], but not of this type's encoding.
     pub owner: Option<Owner>,
+    /// The hash of the principal, if this cluster has stored the reply at level 5. It is encoded like `owner`.
+    pub holder: Option<u64>,
 }
 
 impl Codec for Record {
@@ -57,23 +61,32 @@ impl Codec for Record {
             reply: Codec::decode(reader)?,
             copied_by: Codec::decode(reader)?,
             owner: None,
+            holder: None,
         })
     }
 }
 
-/// The row of a record, which ends with its owner if it has one.
+/// The row of a record, which ends with its owner and then its holder, if it has them.
 pub(super) struct StoredRecord(pub Record);
 
 impl Codec for StoredRecord {
     fn encode(&self, out: &mut Vec<u8>) {
         self.0.encode(out);
-        self.0.owner.iter().for_each(|owner| owner.encode(out));
+        if let Some(owner) = &self.0.owner {
+            owner.encode(out);
+            self.0.holder.iter().for_each(|holder| holder.encode(out));
+        }
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let record = Record::decode(reader)?;
         let owner = (reader.left() > 0).then(|| Owner::decode(reader)).transpose()?;
-        Ok(StoredRecord(Record { owner, ..record }))
+        let holder = (reader.left() > 0).then(|| u64::decode(reader)).transpose()?;
+        Ok(StoredRecord(Record {
+            owner,
+            holder,
+            ..record
+        }))
     }
 }
 
@@ -211,6 +224,10 @@ pub(super) fn id_key(id: u128) -> Vec<u8> {
     [&[BY_ID], &id.to_be_bytes()[..]].concat()
 }
 
+pub(super) fn holder_key(holder: u64) -> Vec<u8> {
+    [&[BY_HOLDER], &holder.to_be_bytes()[..]].concat()
+}
+
 /// Returns the prefix of the index rows of an application, or of one collection.
 pub(super) fn owner_prefix(scope: &Owner) -> Vec<u8> {
     let hashes = std::iter::once(&scope.application).chain(scope.collections.first());
@@ -239,6 +256,10 @@ pub(super) fn load<T: Codec>(state: &dyn StateRead, key: &[u8]) -> Result<Option
 
 pub(super) fn numbers_of(state: &dyn StateRead, id: u128) -> Result<Vec<u64>, StateError> {
     Ok(load(state, &id_key(id))?.unwrap_or_default())
+}
+
+pub(super) fn held_bytes(state: &dyn StateRead, holder: u64) -> Result<u64, StateError> {
+    Ok(load(state, &holder_key(holder))?.unwrap_or_default())
 }
 
 pub(super) fn load_record(state: &dyn StateRead, number: u64) -> Result<Record, StateError> {

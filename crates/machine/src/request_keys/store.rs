@@ -1,8 +1,8 @@
 //! Adds and deletes records together with their index rows.
 
 use super::model::{
-    BY_TIME, Record, SUMMARY_KEY, StoredRecord, Summary, TABLE, id_key, load_record, number_in, numbers_of, record_key,
-    time_in, time_key,
+    BY_TIME, Record, SUMMARY_KEY, StoredRecord, Summary, TABLE, held_bytes, holder_key, id_key, load_record, number_in,
+    numbers_of, record_key, time_in, time_key,
 };
 use crate::log::codec::Codec;
 use crate::state::digested_rows::replace_row;
@@ -21,6 +21,20 @@ impl Machine {
 
     pub(super) fn save_key_summary(&mut self, txn: &mut dyn StateTxn) -> Result<(), StateError> {
         self.put_key_row(SUMMARY_KEY, Some(self.request_keys.to_bytes()), txn)
+    }
+
+    /// Adds a record's size to its principal's total, or subtracts it.
+    fn count_held(
+        &mut self,
+        record: &Record,
+        update: fn(u64, u64) -> u64,
+        txn: &mut dyn StateTxn,
+    ) -> Result<(), StateError> {
+        let Some(holder) = record.holder else {
+            return Ok(());
+        };
+        let bytes = update(held_bytes(txn, holder)?, record.bytes());
+        self.put_key_row(&holder_key(holder), (bytes > 0).then(|| bytes.to_bytes()), txn)
     }
 
     pub(super) fn add_key(&mut self, record: &Record, txn: &mut dyn StateTxn) -> Result<(), StateError> {
@@ -43,6 +57,7 @@ impl Machine {
         }
         self.put_key_row(&id_key(record.id), Some(numbers.to_bytes()), txn)?;
         self.put_key_row(&time_key(record.expires, number), Some(Vec::new()), txn)?;
+        self.count_held(record, u64::saturating_add, txn)?;
         self.save_key_summary(txn)
     }
 
@@ -62,6 +77,7 @@ impl Machine {
             txn,
         )?;
         self.put_key_row(&time_key(record.expires, number), None, txn)?;
+        self.count_held(&record, u64::saturating_sub, txn)?;
         self.save_key_summary(txn)
     }
 

@@ -82,6 +82,7 @@ impl Machine {
                 self.add_key(
                     &Record {
                         copied_by: Some(change),
+                        holder: None,
                         ..record
                     },
                     txn,

@@ -35,7 +35,8 @@ pub struct World<'a> {
 /// The result of applying one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// A reply for each request, in order.
+    /// The replies to the first requests, in order. From level 5, the remaining requests are deferred: they have had no
+    /// effect, and neither will later ones until [`crate::Body::ResumeCommands`].
     Replies(Vec<Reply>),
     /// The result of a control entry.
     Decision(Decision),
@@ -110,6 +111,8 @@ pub struct Machine {
     pub unkeyed_commands: Option<BTreeSet<usize>>,
     /// In the fork of a what-if replay, the commands that must draw predictable numbers for that reason.
     pub forced_unkeyed: BTreeSet<usize>,
+    /// The fuel that the current entry's commands have used.
+    pub entry_fuel: super::entry_fuel::EntryFuel,
     #[cfg(any(test, feature = "record-pins"))]
     pub(crate) recorder: crate::pins::recorder::Recorder,
 }
@@ -217,6 +220,13 @@ impl Machine {
         machine.position.applied = applied;
         machine.position.time = time;
         machine
+    }
+
+    /// Gives `copy` this catalog, applied index and log time.
+    pub(crate) fn copy_position(&self, copy: &mut Machine) {
+        copy.catalog = self.catalog.clone();
+        copy.position.applied = self.position.applied;
+        copy.position.time = self.position.time;
     }
 
     pub(crate) fn catalog_mut(&mut self) -> &mut Catalog {

@@ -5,6 +5,7 @@ pub(crate) mod checkpoint_meta;
 pub(crate) mod comparison;
 pub(crate) mod digested_rows;
 pub(crate) mod effects;
+pub(crate) mod entry_fuel;
 pub(crate) mod machine;
 pub(crate) mod restore;
 pub(crate) mod sessions;

@@ -17,6 +17,7 @@ mod failed_timers;
 mod faults;
 mod feeds;
 mod force;
+mod fuel_budget;
 mod fuzz_tests;
 mod history;
 mod indexes;
@@ -161,11 +162,17 @@ pub(super) struct Notes {
     grown_bytes: Option<usize>,
     /// Versions whose code has been deleted.
     gone: BTreeSet<Version>,
+    fuel_per_call: u64,
+    fuel_charged: u64,
 }
 
 type Act = fn(&mut dyn Context) -> Result<(), Misuse>;
 
 impl Applications for Notes {
+    fn fuel_charged(&self) -> u64 {
+        self.fuel_charged
+    }
+
     fn call(
         &mut self,
         manifest: &Manifest,
@@ -177,6 +184,7 @@ impl Applications for Notes {
             return Ok(contract::transformed(&call));
         }
         self.ready(manifest, code)?;
+        self.fuel_charged += self.fuel_per_call;
         let prefix = if manifest.tables[0].shape == Shape(2) { "2/" } else { "" };
         let trapped = |misuse| Ok(CallOutcome::Trapped(Trap::Misuse(misuse)));
         if let (Some(refusal), Call::Apply { .. }) = (self.refusal, &call) {

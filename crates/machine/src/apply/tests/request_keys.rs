@@ -88,6 +88,27 @@ fn limit_rejects_only_new_keys() {
 }
 
 #[test]
+fn reserve_serves_principals_with_few_keys() {
+    // A key counts as 130 bytes or slightly more, so the reserve has two, and one key is already too many for it.
+    for (level, expected) in [(Level(4), [0, 0, 0, 0]), (LEVEL_MAX, [0, 1, 1, 0])] {
+        let mut run = Run::with_notes_at(level, &[]);
+        set(&mut run, Setting::IdempotencyKeyBytes, 1024);
+        let mut accepted = |name: &str, keys: std::ops::Range<u32>| {
+            let by = |key: u32| Request {
+                caller: Some(crate::Caller::named(name).into()),
+                ..keyed(&key.to_string(), "a one")
+            };
+            keys.take_while(|key| failure(&mut run, by(*key)).is_none()).count()
+        };
+        assert_eq!(accepted("flood", 0..100), 8);
+        assert_eq!(
+            ["flood", "ada", "bob", "eve"].map(|name| accepted(name, 100..200)),
+            expected
+        );
+    }
+}
+
+#[test]
 fn skipped_command_is_not_retried() {
     let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
     let entry = Entry {

@@ -43,7 +43,7 @@ impl Usage {
 const RECENT: usize = 8;
 
 /// The usage counts, and the set of counts that have changed since the last save.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct UsageStore {
     totals: BTreeMap<Vec<u8>, Usage>,
     /// The increments that have not yet been added to the totals.

@@ -216,6 +216,10 @@ features! {
     CompletePurges 5 "an application that is reinstalled after an interrupted purge has only a part of its rows and timers";
     /// The reverted values of a row are displaced if it has no capacity to record a field that is changed back.
     DisplacedDetours 5 "an upgrade can restore a value from another cluster whose field was changed and changed back";
+    /// An application's commands, Kafka commands, timers and call results have a fuel budget per entry.
+    FuelBudgets 5 "one batch of unexpectedly expensive commands delays all applications until it is complete";
+    /// Principals that hold few idempotency keys may use a reserve beyond the limit.
+    KeyReserve 5 "one principal can use all the space for idempotency keys";
 }
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ pub struct Request {
 }
 record!(Request { caller, operation });
 
-/// An atomic operation: it is either applied completely or rejected.
+/// An operation, which is either applied completely or rejected. The exception is a batch of commands, whose last ones
+/// can be deferred ([`crate::Decision::Deferred`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Creates an idempotent producer, and returns its id.
@@ -42,6 +43,10 @@ pub enum Operation {
     SetOffline { nodes: BTreeSet<NodeId> },
     /// Replaces a member's additional listeners. Only that member submits this.
     Advertise { node: NodeId, listeners: Listeners },
+    /// Runs further commands of a batch whose first `done` ones have run. `produce` has the batch's sequence number.
+    ContinueCommands { produce: Produce, done: u32 },
+    /// Ends the deferral of all batches of commands.
+    ResumeCommands,
 }
 variants!(Operation {
     1 NewProducer {},
@@ -50,6 +55,8 @@ variants!(Operation {
     4 Transaction { id, step },
     5 SetOffline { nodes },
     6 Advertise { node, listeners },
+    7 ContinueCommands { produce, done },
+    8 ResumeCommands {},
 });
 
 impl Operation {
@@ -59,6 +66,7 @@ impl Operation {
             Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => None,
             Operation::Transaction { .. } => Some(Feature::Transactions),
             Operation::SetOffline { .. } | Operation::Advertise { .. } => Some(Feature::KafkaListeners),
+            Operation::ContinueCommands { .. } | Operation::ResumeCommands => Some(Feature::FuelBudgets),
         }
     }
 
@@ -67,6 +75,7 @@ impl Operation {
     pub fn batch(&self) -> Option<&Produce> {
         match self {
             Operation::Produce { produce }
+            | Operation::ContinueCommands { produce, .. }
             | Operation::Transaction {
                 step: TransactionStep::Produce { produce, .. },
                 ..
@@ -75,7 +84,8 @@ impl Operation {
             | Operation::Group { .. }
             | Operation::Transaction { .. }
             | Operation::SetOffline { .. }
-            | Operation::Advertise { .. } => None,
+            | Operation::Advertise { .. }
+            | Operation::ResumeCommands => None,
         }
     }
 }

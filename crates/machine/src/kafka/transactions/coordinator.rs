@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus, TransactionStep};
+use crate::kafka::produce::Append;
 use crate::kafka::rows::Kind;
 use crate::kafka::{ApplyContext, Code, KafkaError, OperationError, Produce, Source, name_of, transaction_permission};
 use crate::{Action, Caller, Right, StateError, limits};
@@ -167,7 +168,7 @@ impl ApplyContext<'_, '_> {
         if open
             .is_some_and(|open| open.producer == by && has_partition(open) && !open.is_outdated(&self.machine.catalog))
         {
-            return self.produce(context.caller, produce, true);
+            return self.produce(context.caller, produce, Append::Transactional);
         }
         let transaction = self.current(context, by).map_err(as_invalid_epoch)?;
         if !adds {
@@ -177,7 +178,7 @@ impl ApplyContext<'_, '_> {
         let mut transaction = self.opened(transaction)?;
         let numbers = transaction.partitions.entry(produce.topic.clone()).or_default();
         numbers.insert(produce.partition);
-        let base = self.produce(context.caller, produce, true)?;
+        let base = self.produce(context.caller, produce, Append::Transactional)?;
         self.save_transaction(context.id, transaction)?;
         Ok(base)
     }

@@ -252,6 +252,8 @@ kinds! {
     73 ImportKafka(body: ImportKafka) [Since(Feature::KafkaImports)];
     /// Sets the key of the commands' random numbers, unless the cluster has one.
     74 SetRandomSecret(body: RandomSecret) [MayUseReserve, Since(Feature::KeyedRandom)];
+    /// Ends the deferral of requests.
+    75 ResumeCommands [MayUseReserve, Since(Feature::FuelBudgets)];
 }
 
 impl Body {

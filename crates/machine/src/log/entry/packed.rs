@@ -45,6 +45,33 @@ impl PackedRequests {
                 .sum::<usize>()
     }
 
+    /// Returns the requests, without their callers. Each has its part of [`PackedRequests::bytes`].
+    pub fn sized(&self) -> impl Iterator<Item = (RequestView<'_>, usize)> {
+        let mut reader = Reader::new(&self.bytes);
+        self.callers().map_while(move |caller| {
+            let before = reader.left();
+            let request = RequestView::read(&mut reader).ok()?;
+            Some((
+                request,
+                before - reader.left() + caller.map_or(0, |caller| caller.bytes()),
+            ))
+        })
+    }
+
+    /// Removes and returns the first `count` requests.
+    #[must_use]
+    pub fn split_to(&mut self, count: usize) -> PackedRequests {
+        let mut reader = Reader::new(&self.bytes);
+        let count = (0..count).map_while(|_| RequestView::read(&mut reader).ok()).count();
+        let end = self.bytes.len() - reader.left();
+        self.count -= count;
+        PackedRequests {
+            count,
+            bytes: self.bytes.split_to(end),
+            callers: self.callers.drain(..count.min(self.callers.len())).collect(),
+        }
+    }
+
     fn callers(&self) -> impl Iterator<Item = Option<&Arc<Caller>>> + Clone {
         (0..self.count).map(|position| self.callers.get(position)?.as_ref())
     }
@@ -141,8 +168,11 @@ impl Head {
     /// Reads the requests that follow the header.
     pub fn requests<'a>(self, reader: &mut Reader<'a>) -> Result<Vec<RequestView<'a>>, Error> {
         let mut requests = Vec::with_capacity(self.count.min(REQUESTS_EXPECTED));
+        let mut names = ["", ""];
         for _ in 0..self.count {
-            requests.push(RequestView::read(reader)?);
+            let request = RequestView::read_after(reader, names)?;
+            names = [request.application, request.command];
+            requests.push(request);
         }
         if self.has_callers {
             let callers = callers::read(reader, self.count)?;
@@ -201,13 +231,19 @@ impl<'a> RequestView<'a> {
     /// # Errors
     /// See [`Error`].
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Error> {
+        RequestView::read_after(reader, ["", ""])
+    }
+
+    /// Like [`RequestView::read`], given the previous request's application and command. They usually repeat.
+    #[inline(always)]
+    fn read_after(reader: &mut Reader<'a>, [application, command]: [&'a str; 2]) -> Result<Self, Error> {
         let (idempotency_key, request_key) = read_keys(reader)?;
         Ok(RequestView {
             caller: None,
             idempotency_key,
             request_key,
-            application: reader.text()?,
-            command: reader.text()?,
+            application: reader.text_like(application)?,
+            command: reader.text_like(command)?,
             version: Codec::decode(reader)?,
             payload: reader.bytes()?,
         })

@@ -217,6 +217,7 @@ fields!(Machine {
     effects: [],
     unkeyed_commands: [],
     forced_unkeyed: [],
+    entry_fuel: [],
     #[cfg(any(test, feature = "record-pins"))]
     recorder: [],
 });
@@ -243,6 +244,7 @@ fields!(Catalog {
     rehearsals: [Changes],
     conversions: [Changes],
     skipped: [Changes],
+    deferred_proposers: [Statistics],
     contracts: [Applications, Collections],
     pins: [Consumers],
     retired: [Applications],

@@ -77,6 +77,7 @@ impl Body {
             | Body::ReportBackupConfiguration(_)
             | Body::RaiseLevel(_)
             | Body::MarkDigest
+            | Body::ResumeCommands
             | Body::ReportDigest(_)
             | Body::OpenWindow(_)
             | Body::Rehearsed(_)

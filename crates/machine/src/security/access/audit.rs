@@ -139,7 +139,8 @@ impl AuditRecord {
             | Decision::SessionOpened { .. }
             | Decision::Planned(_)
             | Decision::Registered(_)
-            | Decision::Completed(_) => ("done".to_owned(), usize::MAX),
+            | Decision::Completed(_)
+            | Decision::Deferred { .. } => ("done".to_owned(), usize::MAX),
         };
         let short = |text: &str| quoted(&text[..text.floor_char_boundary(bytes_max)]);
         let mut message = format!("\"entry\":\"{}\",\"right\":{}", self.entry, short(&self.right));

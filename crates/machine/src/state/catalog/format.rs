@@ -126,6 +126,7 @@ const PARTS: &[Part] = &[
     field!(other_members),
     field!(observations),
     field!(partly_purged),
+    field!(deferred_proposers),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -116,6 +116,8 @@ pub struct Catalog {
     pub observations: Section<BTreeMap<ChangeId, crate::migration::model::observations::Observations>>,
     /// Whether the purge of a removed application has begun. This is unknown if it was removed below level 5.
     pub partly_purged: Section<BTreeMap<String, bool>>,
+    /// One bit for each of the leader's queues whose commands are deferred, because an application has used its fuel budget.
+    pub deferred_proposers: u32,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

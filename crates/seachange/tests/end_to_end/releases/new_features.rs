@@ -59,6 +59,8 @@ const STEPS: &[Step] = &[
         features: &[
             Feature::ReplyOwners,
             Feature::CompletePurges,
+            Feature::FuelBudgets,
+            Feature::KeyReserve,
             Feature::RequestKeys,
             Feature::KeyedRandom,
             Feature::BoundedScans,

@@ -90,7 +90,7 @@ impl Machine {
         let mut exhausted = Vec::new();
         for (position, timer) in timers.iter().enumerate() {
             let (application, _) = application_of(&timer.owner);
-            if exhausted.contains(&application) {
+            if exhausted.contains(&application) || self.has_used_budget(application) {
                 rotation.iter_mut().for_each(|rotation| rotation.put_back(timer));
                 continue;
             }
