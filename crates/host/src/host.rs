@@ -8,6 +8,9 @@ use crate::registry::Ready;
 use crate::wasm::{Function, Instance, Module, with_guest_stack};
 use crate::{NativeApplication, Registry};
 
+/// The fuel of a speculative call. It suffices for a typical command in TypeScript.
+const SPECULATION_FUEL: u64 = 5_000_000;
+
 /// Executes application calls on one thread. It holds the instances for the current entry or read. All instances are
 /// dropped by [`end_entry`](Applications::end_entry), and a single instance is dropped when it traps.
 pub struct Host {
@@ -17,9 +20,11 @@ pub struct Host {
     live: BTreeMap<String, Vec<Live>>,
     fuel_spent: u64,
     total_fuel_spent: u64,
+    fuel_charged: u64,
     logger: GuestLogger,
     /// The lines that the last command logged.
     command_lines: String,
+    is_speculative: bool,
 }
 
 /// Code that has been called in the current entry.
@@ -43,6 +48,12 @@ struct Instances {
     migrate: Option<Box<Instance>>,
 }
 
+/// The fuel of one call. See [`Instance::fuel_charged`].
+struct Fuel {
+    spent: u64,
+    charged: u64,
+}
+
 impl Host {
     pub(crate) fn new(registry: Registry) -> Host {
         Host {
@@ -50,8 +61,20 @@ impl Host {
             live: BTreeMap::new(),
             fuel_spent: 0,
             total_fuel_spent: 0,
+            fuel_charged: 0,
             logger: GuestLogger::default(),
             command_lines: String::new(),
+            is_speculative: false,
+        }
+    }
+
+    /// Returns a host for calls whose results are discarded. It gives them little fuel, logs nothing, and refuses native
+    /// code, which has no fuel and may have side effects.
+    #[must_use]
+    pub fn speculative(self) -> Host {
+        Host {
+            is_speculative: true,
+            ..self
         }
     }
 
@@ -110,12 +133,19 @@ impl Applications for Host {
         context: &mut dyn Context,
     ) -> Result<CallOutcome, CallError> {
         self.fuel_spent = 0;
+        let is_speculative = self.is_speculative;
         let (outcome, diagnostics) = match &mut self.live(manifest, code)?.runs {
+            Runtime::Native(_) if is_speculative => return Err(not_ready(manifest, code)),
+            Runtime::Wasm(instances) if is_speculative => {
+                let (outcome, ..) = with_guest_stack(|| instances.call(&call, context, true))?;
+                return Ok(outcome);
+            }
             Runtime::Native(application) => application.call(&call, context),
             Runtime::Wasm(instances) => {
-                let (outcome, diagnostics, fuel_spent) = with_guest_stack(|| instances.call(&call, context))?;
-                self.fuel_spent = fuel_spent;
-                self.total_fuel_spent = self.total_fuel_spent.saturating_add(fuel_spent);
+                let (outcome, diagnostics, fuel) = with_guest_stack(|| instances.call(&call, context, false))?;
+                self.fuel_spent = fuel.spent;
+                self.total_fuel_spent = self.total_fuel_spent.saturating_add(fuel.spent);
+                self.fuel_charged = self.fuel_charged.wrapping_add(fuel.charged);
                 (outcome, diagnostics)
             }
         };
@@ -133,6 +163,10 @@ impl Applications for Host {
         } else {
             Err(not_ready(manifest, code))
         }
+    }
+
+    fn fuel_charged(&self) -> u64 {
+        self.fuel_charged
     }
 
     fn end_entry(&mut self) {
@@ -165,7 +199,8 @@ impl Instances {
         &mut self,
         call: &Call<'_>,
         context: &mut dyn Context,
-    ) -> Result<(CallOutcome, Diagnostics, u64), CallError> {
+        is_speculative: bool,
+    ) -> Result<(CallOutcome, Diagnostics, Fuel), CallError> {
         let slot = match Function::of(call) {
             Function::Apply => &mut self.apply,
             Function::Query => &mut self.query,
@@ -175,15 +210,25 @@ impl Instances {
             Some(instance) => instance,
             None => Box::new(Instance::fresh(&self.module, Function::of(call))?),
         };
+        if is_speculative {
+            instance.limit_fuel(SPECULATION_FUEL);
+        }
         let outcome = instance.call(call, context)?;
-        let fuel_spent = instance.fuel_spent();
-        let diagnostics = instance.diagnostics(&outcome, &self.module);
+        let fuel = Fuel {
+            spent: instance.fuel_spent(),
+            charged: instance.fuel_charged(),
+        };
+        let diagnostics = if is_speculative {
+            Diagnostics::default()
+        } else {
+            instance.diagnostics(&outcome, &self.module)
+        };
         match outcome {
             CallOutcome::Done(_) | CallOutcome::Refused(_) => *slot = Some(instance),
             // A trap can leave guest memory inconsistent, so the next call gets a new instance.
             CallOutcome::Trapped(_) => {}
         }
-        Ok((outcome, diagnostics, fuel_spent))
+        Ok((outcome, diagnostics, fuel))
     }
 }
 

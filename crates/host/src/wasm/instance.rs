@@ -26,6 +26,7 @@ pub(crate) struct Instance {
     /// The buffer for a call's input header, reused to avoid allocation.
     head: Vec<u8>,
     fuel_spent: u64,
+    fuel_charged: u64,
 }
 
 /// The store and handles with which the guest runs.
@@ -34,6 +35,8 @@ struct Sandbox {
     heap: Option<HeapReset>,
     store: Store<Guest>,
     handles: Handles,
+    /// The fuel of each call.
+    fuel: u64,
     /// The address of the guest's log and panic messages, if it exports one.
     messages: Option<u32>,
     /// The engine's view of the last call, if that call was aborted.
@@ -108,8 +111,8 @@ impl Instance {
                 "an application's start function trapped ({trap:?}), although it passed the module's self-test"
             )),
         })?;
-        // Conversions are short and numerous, and change few pages.
-        let prologue = module.prologue.filter(|_| function == Function::Migrate);
+        // Most calls change few pages. An instance runs only one query, and its first call needs no reset.
+        let prologue = module.prologue.filter(|_| function != Function::Query);
         instance.sandbox.heap = prologue.map(HeapReset::new);
         Ok(instance)
     }
@@ -160,6 +163,15 @@ impl Instance {
         // After a trap, the fuel cached in the guest's locals is unknown, so the whole budget counts as spent.
         let left = outcome.as_ref().map_or(0, |(_, left)| *left);
         self.fuel_spent = limits::FUEL_MAX.saturating_sub(left.try_into().unwrap_or(0));
+        self.fuel_charged = match &outcome {
+            // These traps follow a call, before which the guest writes its fuel to the global.
+            Err(CallAbort::Trap(Trap::Panic(_) | Trap::Misuse(_) | Trap::Depth)) => match self.sandbox.remaining_fuel()
+            {
+                Ok(left) => limits::FUEL_MAX.saturating_sub(left.try_into().unwrap_or(0)),
+                Err(_) => limits::FUEL_MAX,
+            },
+            Ok(_) | Err(_) => self.fuel_spent,
+        };
         match outcome {
             Ok((outcome, _)) => Ok(outcome),
             Err(CallAbort::Trap(trap)) => Ok(CallOutcome::Trapped(trap)),
@@ -167,9 +179,20 @@ impl Instance {
         }
     }
 
+    /// Reduces the fuel of later calls. Their results and their fuel are then meaningless to the state machine.
+    pub(crate) fn limit_fuel(&mut self, fuel: u64) {
+        self.sandbox.fuel = fuel;
+    }
+
     /// Returns the fuel that the last call consumed, which is the whole budget if it trapped.
     pub(crate) fn fuel_spent(&self) -> u64 {
         self.fuel_spent
+    }
+
+    /// Like [`Instance::fuel_spent`], but a trap counts as the whole budget only if its fuel is unknown. Otherwise, a few
+    /// cheap panics would use an entry's budget.
+    pub(crate) fn fuel_charged(&self) -> u64 {
+        self.fuel_charged
     }
 
     /// Returns the diagnostics of the last call, whose outcome was `outcome`.
@@ -253,6 +276,7 @@ impl Instance {
             heap: None,
             store,
             handles,
+            fuel: limits::FUEL_MAX,
             messages: messages.map(i32::cast_unsigned),
             ended: None,
         };
@@ -265,6 +289,7 @@ impl Instance {
             functions,
             head: Vec::new(),
             fuel_spent: 0,
+            fuel_charged: 0,
         })
     }
 }
@@ -272,7 +297,7 @@ impl Instance {
 impl Sandbox {
     /// Resets the guest's fuel to the full budget of a call.
     fn refuel(&mut self) -> Result<(), CallAbort> {
-        let fuel = Val::I64(limits::FUEL_MAX as i64);
+        let fuel = Val::I64(self.fuel as i64);
         self.handles
             .budget
             .set(&mut self.store, fuel)

@@ -1,8 +1,9 @@
-//! The host resets the heap only for conversions, so a query with the same code is the reference.
+//! The host does not reset the heap for queries, so a query with the same code is the reference.
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::wasm::Function;
 use crate::wasm::heap::Prologue;
 
 const HEAP: u32 = 70_000;
@@ -45,10 +46,10 @@ fn restoring_guest() -> String {
 }
 
 /// Returns the outcome and the fuel of each call.
-fn run(ready: &mut Ready, is_conversion: bool, writes: &[(u32, u32)]) -> Vec<(CallOutcome, u64)> {
+fn run(ready: &mut Ready, function: Function, writes: &[(u32, u32)]) -> Vec<(CallOutcome, u64)> {
     let results = writes.iter().map(|(address, bytes)| {
         let input = [address.to_le_bytes(), bytes.to_le_bytes()].concat();
-        let call = if is_conversion {
+        let call = if function == Function::Migrate {
             Call::Migrate {
                 table: "t",
                 from: Shape(1),
@@ -56,8 +57,15 @@ fn run(ready: &mut Ready, is_conversion: bool, writes: &[(u32, u32)]) -> Vec<(Ca
                 key: b"k",
                 document: &input,
             }
+        } else if function == Function::Apply {
+            let (command, payload) = ("01234567", &input[..]);
+            Call::Apply {
+                command,
+                version: 1,
+                payload,
+            }
         } else {
-            // The name gives both inputs the same length.
+            // The name gives all inputs the same length.
             let (query, payload) = ("0123456789", &input[..]);
             Call::Query { query, payload }
         };
@@ -92,6 +100,8 @@ fn reset_is_invisible_to_the_guest() {
     let ready = std::cell::RefCell::new(Ready::new(&restoring_guest()));
     proptest!(ProptestConfig::with_cases(16), |(writes in prop::collection::vec((address, bytes), 30))| {
         let ready = &mut *ready.borrow_mut();
-        prop_assert_eq!(run(ready, true, &writes), run(ready, false, &writes));
+        let expected = run(ready, Function::Query, &writes);
+        prop_assert_eq!(&run(ready, Function::Migrate, &writes), &expected);
+        prop_assert_eq!(&run(ready, Function::Apply, &writes), &expected);
     });
 }
