@@ -56,7 +56,7 @@ pub const DOWNCAST_PAGE_FUEL: u64 = 200_000_000;
 pub const REQUESTS_WAITING_MAX: usize = 65_536;
 /// Default limit on the total size of the requests that are queued or awaiting a reply.
 pub const REQUESTS_WAITING_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of entries that are proposed but not yet applied.
+/// Maximum number of entries with commands that are proposed but not yet applied, unless the voters are far apart.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// Approximate maximum size of the requests in one entry.
 pub const ENTRY_PACK_BYTES: usize = 1 << 20;
@@ -108,9 +108,9 @@ pub const OVERLOAD_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of recent entries whose timings are retained for traces.
 pub const ENTRY_TIMES: usize = 1024;
 
-/// Number of threads that serve reads.
+/// Minimum number of threads for short reads, and for queries.
 pub const READERS: usize = 2;
-/// Maximum number of reads that wait for a thread.
+/// Maximum number of short reads, and of queries, that wait for a thread.
 pub const READS_WAITING_MAX: usize = 4096;
 
 /// Heartbeat interval on a low-latency network, in milliseconds. With higher latency, this and the election timeouts

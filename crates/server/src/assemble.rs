@@ -213,6 +213,7 @@ async fn assemble_in_group(
         Err(error) => return fail_start(node, error).await,
     };
     let edge_options = EdgeOptions {
+        limits: MemoryBudget(options.memory_bytes).edge_limits(),
         topics: Some(node.topics()),
         kafka_sources,
         auth,

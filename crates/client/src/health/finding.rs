@@ -71,7 +71,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::BackupRetrying | C::BackupDamaged => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
-        C::TimersHeld => Warning,
+        C::TimersHeld | C::ApplierBusy => Warning,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -139,6 +139,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => UNREADABLE_REMEDY,
+        C::ApplierBusy => "make the command cheaper, send fewer of them, or revert the version that made it slow",
         C::TimersHeld => "review them, and run `seachange app timers resume-held` or `cancel-held`",
         C::IdempotencyKeysRejected => KEYS_REMEDY,
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,

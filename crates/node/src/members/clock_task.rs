@@ -40,10 +40,9 @@ impl ClockPoller {
             for (node, took) in futures::future::join_all(polls).await.into_iter().flatten() {
                 latencies.record(node, took);
             }
-            latencies.adjust_pace(
-                &self.watch.environment,
-                members.iter().filter(|member| member.voter).map(|member| member.node),
-            );
+            let voters = members.iter().filter(|member| member.voter).map(|member| member.node);
+            self.watch.state.set_round_trip(latencies.unloaded(voters.clone()));
+            latencies.adjust_pace(&self.watch.environment, voters);
             was_skewed = self.report_skew(was_skewed);
             was_ahead = self.report_log_time_ahead(was_ahead);
             if !self.watch.pause(CLOCK_INTERVAL).await {

@@ -6,6 +6,7 @@ mod elections;
 mod entries;
 mod module_cache;
 mod peers;
+pub(crate) mod slow_commands;
 
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ pub struct Metrics {
     pub entries: Entries,
     /// The recent runs of each command.
     pub commands: commands::CommandMetrics,
+    /// The slow commands of the last seconds.
+    pub(crate) slow_commands: slow_commands::SlowCommands,
     /// Batching metrics.
     pub driver: DriverMetrics,
     /// Counts of rejected or failed requests, by cause.
@@ -143,6 +146,7 @@ impl Metrics {
             clock,
             entries: Entries::default(),
             commands: commands::CommandMetrics::default(),
+            slow_commands: Default::default(),
             driver: DriverMetrics {
                 entry_commands: Histogram::counts(),
                 in_flight: Gauge::default(),

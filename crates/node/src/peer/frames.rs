@@ -44,7 +44,7 @@ pub enum Kind {
     PreVote = 12,
     /// Asks the receiver to take over as leader.
     TransferLeader = 13,
-    /// Requests the index that a linearizable read must wait for.
+    /// Requests the index that a linearizable read must wait for. The body is empty, or has the caller's vote.
     ReadIndex = 20,
     /// Proposes one of the caller's own control entries.
     Propose = 21,

@@ -59,6 +59,12 @@ impl Latencies {
         }
     }
 
+    /// Returns the shortest recent round trip to the farthest voter. A busy processor rarely affects it.
+    pub fn unloaded(&self, voters: impl Iterator<Item = NodeId>) -> Duration {
+        let shortest = voters.filter_map(|voter| self.members.get(&voter)?.iter().min());
+        shortest.max().copied().unwrap_or_default()
+    }
+
     /// Returns the typical round-trip time to the farthest voter. A single slow sample is ignored, because it may be
     /// due to a retransmission or CPU contention. Two consecutive slow samples indicate that the latency has increased.
     fn farthest(&self, voters: impl Iterator<Item = NodeId>) -> Duration {

@@ -47,7 +47,7 @@ impl From<Decision> for Proposed {
             Decision::Done { index } | Decision::SessionOpened { index, .. } => Proposed::Done(index),
             Decision::Planned(change) => Proposed::Done(Index(change.0)),
             Decision::Registered(node) => Proposed::Registered(node),
-            Decision::Completed(_) => {
+            Decision::Completed(_) | Decision::Deferred { .. } => {
                 Proposed::Refused("the entry is not one that a node may propose for itself".to_owned())
             }
             Decision::Refused { reason, .. } => Proposed::Refused(reason),

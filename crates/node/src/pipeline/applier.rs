@@ -39,6 +39,9 @@ use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 /// The time between the checkpoints that trims trigger, per 100 streams. A checkpoint stores the range of every stream.
 const TRIM_PAUSE: Duration = Duration::from_millis(20);
 
+/// The time after which the applier sends its replies and admits reads, although its batch has further entries.
+const LOCK_TIME_MAX: Duration = Duration::from_millis(20);
+
 /// The interval between checkpoints while the disk is full.
 const URGENT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -70,6 +73,8 @@ pub struct Applier {
     pub queue: Queue,
     /// The host that runs commands.
     pub applications: ObservedHost,
+    /// Loads the rows of the next commands.
+    pub prefetcher: super::prefetch::Prefetcher,
     /// The host that converts documents between shapes.
     pub converter: Host,
     /// The host that rehearses new versions.
@@ -175,6 +180,9 @@ impl Applier {
             Ok(entries) => entries,
             Err(reason) => return Some(End::Halted(reason)),
         };
+        let is_safe = |entry: &&Committed| !self.quarantine.is_quarantined(entry.index);
+        let entries = rest.iter().take_while(is_safe).filter_map(Committed::machine_entry);
+        let mut prefetch = self.prefetcher.start(&self.shared.read(), entries);
         loop {
             if let Err(error) = self.log.write_committed() {
                 return Some(End::Halted(format!(
@@ -185,6 +193,7 @@ impl Applier {
             let applied = self.apply_some(&mut rest);
             checkpoints.applying += self.environment.clock.now() - started;
             match applied {
+                Ok(()) if !rest.is_empty() => {}
                 Ok(()) => {
                     if self.park_reason.take().is_some() {
                         self.metrics.applying_again(last);
@@ -214,6 +223,7 @@ impl Applier {
                     });
                 }
                 Err(Stop::Park(reason)) => {
+                    drop(prefetch.take());
                     if let Some(end) = self.park(reason, messages, checkpoints).await {
                         return Some(end);
                     }
@@ -268,8 +278,8 @@ impl Applier {
         None
     }
 
-    /// Applies and removes entries from the front of `rest` while holding the write lock. If an entry fails, it stays
-    /// at the front.
+    /// Applies and removes entries from the front of `rest` while holding the write lock, for about [`LOCK_TIME_MAX`] at
+    /// most. If an entry fails, it stays at the front.
     fn apply_some(&mut self, rest: &mut Vec<Committed>) -> Result<(), Stop> {
         let mut replies: Vec<(Responder, Applied)> = Vec::with_capacity(rest.len());
         let mut applied = 0;
@@ -277,7 +287,11 @@ impl Applier {
         let mut guard = shared.write();
         let mut stopped = Ok(());
         let mut started = self.metrics.clock.now();
+        let deadline = started + LOCK_TIME_MAX;
         for committed in rest.iter_mut() {
+            if started > deadline {
+                break;
+            }
             let applications = guard.machine.catalog().applications.len();
             match self.apply_one(&mut guard, committed) {
                 Ok(reply) => {
@@ -367,6 +381,9 @@ impl Applier {
             CommittedPayload::Machine(payload) => {
                 let payload = payload.clone();
                 let output = self.apply_machine(shared, index, &payload)?;
+                if let Output::Replies(replies) = &output {
+                    self.prefetcher.observe(replies.len());
+                }
                 Ok(Applied::Output(output))
             }
         }

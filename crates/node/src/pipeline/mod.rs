@@ -4,5 +4,6 @@ pub(crate) mod applier;
 pub(crate) mod driver;
 pub(crate) mod forwarded_batches;
 pub mod observed_host;
+pub(crate) mod prefetch;
 pub(crate) mod reads;
 pub(crate) mod replies;

@@ -8,6 +8,7 @@ use machine::{Applications, Call, CallError, CallOutcome, Code, CommandRun, Cont
 
 use crate::metrics::Metrics;
 use crate::metrics::commands::Timing;
+use crate::metrics::slow_commands::SLOW_RUN;
 
 /// The number of commands at the start of an entry that are always timed.
 const TIMED_PER_ENTRY: u32 = 16;
@@ -24,6 +25,8 @@ pub struct ObservedHost {
     /// The start of the running command and its [`Timing::weight`], if it is timed.
     started: Option<(Instant, u32)>,
     is_running: bool,
+    /// The host's charged fuel when the running command began.
+    fuel_before: u64,
 }
 
 impl ObservedHost {
@@ -35,6 +38,7 @@ impl ObservedHost {
             untimed: 0,
             started: None,
             is_running: false,
+            fuel_before: 0,
         }
     }
 
@@ -72,20 +76,36 @@ impl Applications for ObservedHost {
         self.host.ready(manifest, code)
     }
 
+    fn fuel_charged(&self) -> u64 {
+        self.host.fuel_charged()
+    }
+
     fn begin_command(&mut self) {
         self.is_running = true;
+        self.fuel_before = self.fuel_charged();
         self.started = self.next_weight().map(|weight| (self.metrics.clock.now(), weight));
     }
 
     fn end_command(&mut self, run: CommandRun<'_>) {
-        self.is_running = false;
+        let has_run = std::mem::take(&mut self.is_running);
+        let fuel = if has_run {
+            self.fuel_charged().wrapping_sub(self.fuel_before)
+        } else {
+            0
+        };
         let timing = self.started.take().map(|(started, weight)| Timing {
             took: self.metrics.clock.now() - started,
             weight,
         });
+        if let Some(Timing { took, weight }) = timing.filter(|timing| timing.took >= SLOW_RUN) {
+            let now = self.metrics.clock.now();
+            self.metrics
+                .slow_commands
+                .record(&run.manifest.application, run.command, took * weight, now);
+        }
         self.metrics
             .commands
-            .record(run, timing, &self.host.take_command_lines());
+            .record(run, fuel, timing, &self.host.take_command_lines());
     }
 
     fn end_entry(&mut self) {

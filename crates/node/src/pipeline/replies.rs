@@ -1,60 +1,89 @@
-//! Delivers the replies to the requests in an entry. A reply can be produced only from an applied entry.
+//! Returns the replies of a submission to its client, also if its requests are applied in several entries.
 
-use environment::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use environment::channel::oneshot;
-use machine::{Output, Reply, SubmitError};
-use tracing::debug;
+use machine::{Reply, SubmitError};
+use parking_lot::Mutex;
 
-use super::driver::submit_error;
-use crate::metrics::debug_log::COMMAND;
-use crate::metrics::{Metrics, Stage};
-use crate::raft::{Applied, Group, Proposal};
+type Replies = Result<Vec<Reply>, SubmitError>;
 
-/// Waits for the entry to be applied, and sends each submission its replies in order. `waiting` yields the number of
-/// requests and the reply channel of each submission. `packed` is the time at which the entry was batched.
-pub async fn deliver(
-    proposal: Proposal,
-    waiting: impl Iterator<Item = (usize, oneshot::Sender<Result<Vec<Reply>, SubmitError>>)> + Send,
-    group: &Group,
-    metrics: &Metrics,
-    packed: Instant,
-) {
-    let error = match proposal.outcome().await {
-        Ok((index, Applied::Output(Output::Replies(replies)))) => {
-            metrics.entries.record(index, Stage::Batched, packed);
-            debug!(target: COMMAND, %index, commands = replies.len(), "sending replies");
-            let mut replies = replies.into_iter();
-            for (count, client) in waiting {
-                // A client that has disconnected either retries within its session or no longer needs the reply.
-                client.send(take_replies(&mut replies, count)).ok();
+/// The destination of the replies to consecutive requests.
+pub(super) enum Recipient {
+    Client(oneshot::Sender<Replies>),
+    /// The requests from position `offset` on, of a submission that was split.
+    Part {
+        parts: Arc<Mutex<Parts>>,
+        offset: usize,
+    },
+}
+
+/// The results of a split submission.
+#[derive(Default)]
+pub(super) struct Parts {
+    client: Option<oneshot::Sender<Replies>>,
+    /// By the position of the part's first request.
+    results: BTreeMap<usize, Replies>,
+    count: usize,
+}
+
+impl Recipient {
+    pub fn offset(&self) -> usize {
+        match self {
+            Recipient::Client(_) => 0,
+            Recipient::Part { offset, .. } => *offset,
+        }
+    }
+
+    /// Returns the recipient for the first `count` requests. This one remains for the others.
+    pub fn split_to(&mut self, count: usize) -> Recipient {
+        let offset = self.offset();
+        let parts = match self {
+            Recipient::Client(_) => Arc::new(Mutex::new(Parts {
+                count: 1,
+                ..Parts::default()
+            })),
+            Recipient::Part { parts, .. } => parts.clone(),
+        };
+        parts.lock().count += 1;
+        let rest = Recipient::Part {
+            parts: parts.clone(),
+            offset: offset + count,
+        };
+        if let Recipient::Client(client) = std::mem::replace(self, rest) {
+            parts.lock().client = Some(client);
+        }
+        Recipient::Part { parts, offset }
+    }
+
+    pub fn send(self, result: Replies) {
+        // A client that has disconnected either retries within its session or no longer needs the reply.
+        match self {
+            Recipient::Client(client) => drop(client.send(result)),
+            Recipient::Part { parts, offset } => {
+                let mut parts = parts.lock();
+                parts.results.insert(offset, result);
+                if parts.results.len() == parts.count
+                    && let Some(client) = parts.client.take()
+                {
+                    client.send(join(std::mem::take(&mut parts.results))).ok();
+                }
             }
-            return;
         }
-        // The entry was ordered after a fence, so none of its requests was or will be applied.
-        Ok((_, Applied::Output(Output::Void))) => SubmitError::NotLeader { leader: None },
-        Ok((_, Applied::Output(Output::Decision(_)) | Applied::Nothing | Applied::Unknown(_))) => {
-            SubmitError::OutcomeUnknown("the entry produced an unexpected kind of result".to_owned())
-        }
-        Err(error) => submit_error(error, group),
-    };
-    debug!(target: COMMAND, %error, "proposal failed");
-    for (_, client) in waiting {
-        client.send(Err(error.clone())).ok();
     }
 }
 
-/// Takes the next `count` replies. If there are too few, reports an unknown outcome, so that every waiting client gets
-/// a response.
-fn take_replies(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Vec<Reply>, SubmitError> {
-    let own: Vec<Reply> = replies.take(count).collect();
-    if own.len() == count {
-        Ok(own)
-    } else {
-        Err(SubmitError::OutcomeUnknown(format!(
-            "the entry produced {} replies for {count} requests",
-            own.len()
-        )))
+/// Combines the results of all parts. An error must not claim that nothing was applied if an earlier part was.
+fn join(results: BTreeMap<usize, Replies>) -> Replies {
+    let mut replies = Vec::new();
+    for (offset, result) in results {
+        replies.extend(result.map_err(|error| match offset {
+            0 => error,
+            _ => SubmitError::OutcomeUnknown(format!("the first {offset} commands were applied, and then {error}")),
+        })?);
     }
+    Ok(replies)
 }
 
 #[cfg(test)]
@@ -63,17 +92,39 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn missing_replies_are_reported_as_unknown() {
-        let reply = |index| Reply {
+    fn reply(index: u64) -> Reply {
+        Reply {
             index: Index(index),
             outcome: Outcome::SessionExpired,
-        };
-        let mut replies = [reply(1), reply(2), reply(3)].into_iter();
-        assert_eq!(take_replies(&mut replies, 2), Ok(vec![reply(1), reply(2)]));
-        for count in [2, 1] {
-            let short = take_replies(&mut replies, count);
-            assert!(matches!(short, Err(SubmitError::OutcomeUnknown(_))), "{short:?}");
         }
+    }
+
+    /// Splits a submission into three requests, and completes them in reverse order.
+    fn joined(results: [Replies; 3]) -> Replies {
+        let (client, mut received) = oneshot::channel();
+        let mut last = Recipient::Client(client);
+        let mut second = last.split_to(2);
+        let first = second.split_to(1);
+        for (part, result) in [first, second, last].into_iter().zip(results).rev() {
+            assert!(received.try_recv().is_err());
+            part.send(result);
+        }
+        received.try_recv().unwrap()
+    }
+
+    #[test]
+    fn parts_are_joined_in_order() {
+        assert_eq!(
+            joined([1, 2, 3].map(|index| Ok(vec![reply(index)]))),
+            Ok([1, 2, 3].map(reply).to_vec())
+        );
+    }
+
+    #[test]
+    fn partly_applied_submission_has_unknown_outcome() {
+        let rejected = || Err(SubmitError::NotLeader { leader: None });
+        assert_eq!(joined([rejected(), rejected(), rejected()]), rejected());
+        let partial = joined([Ok(vec![reply(1)]), rejected(), rejected()]);
+        assert!(matches!(partial, Err(SubmitError::OutcomeUnknown(_))), "{partial:?}");
     }
 }

@@ -98,7 +98,7 @@ fn take_log_id(reader: &mut Reader<'_>) -> Result<Option<LogId>, Error> {
     Ok(to_log_id(index, term))
 }
 
-fn put_vote(vote: &Vote, out: &mut Vec<u8>) {
+pub(super) fn put_vote(vote: &Vote, out: &mut Vec<u8>) {
     vote.leader_id.term.encode(out);
     vote.leader_id.voted_for.encode(out);
     vote.committed.encode(out);

@@ -370,7 +370,14 @@ impl Group {
     /// # Errors
     /// Fails if this node is not the leader or cannot confirm that it is.
     pub async fn read_index(&self) -> Result<Index, GroupError> {
+        self.read_index_with(None).await
+    }
+
+    async fn read_index_with(&self, follower: Option<(NodeId, &[u8])>) -> Result<Index, GroupError> {
         self.require_not_deposed()?;
+        if let Some(index) = super::read_probes::confirmed_index(self, follower).await {
+            return Ok(index);
+        }
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(to_index(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(GroupError::NotLeader),
@@ -383,8 +390,9 @@ impl Group {
     ///
     /// # Errors
     /// As for [`Group::read_index`].
-    pub async fn read_index_for_follower(&self) -> Result<Index, GroupError> {
-        self.read_index().await.inspect(|_| self.positions.expedite())
+    pub async fn read_index_for_follower(&self, follower: NodeId, vote: &[u8]) -> Result<Index, GroupError> {
+        let index = self.read_index_with(Some((follower, vote))).await;
+        index.inspect(|_| self.positions.expedite())
     }
 
     /// Returns this node's current view of the group.

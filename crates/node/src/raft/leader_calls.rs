@@ -11,6 +11,7 @@ use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers, Error as CallError};
 use crate::peer::frames::Kind;
 use crate::peer::messages::{Forwarded, Proposed, map_leader_error};
+use crate::state::lifecycle::Lifecycle;
 
 /// The reason why a request that only the leader can serve has failed.
 #[derive(Debug, thiserror::Error)]
@@ -34,17 +35,19 @@ pub enum LeaderError {
 pub struct LeaderCalls {
     peers: Peers,
     group: Group,
+    lifecycle: Lifecycle,
     /// Connections that are separate from those used for heartbeats.
     callers: Callers,
 }
 
 impl LeaderCalls {
     /// Creates a client that connects through `peers`.
-    pub fn new(peers: Peers, group: Group) -> LeaderCalls {
+    pub fn new(peers: Peers, group: Group, lifecycle: Lifecycle) -> LeaderCalls {
         LeaderCalls {
             callers: Callers::new(peers.clone()),
             peers,
             group,
+            lifecycle,
         }
     }
 
@@ -81,7 +84,12 @@ impl LeaderCalls {
                 Err(error) => return Err(LeaderError::Group(error)),
             }
             let leader = self.group.other_leader().ok_or(LeaderError::NoLeader)?;
-            let Some(response) = self.call_leader(leader, Kind::ReadIndex, Vec::new()).await else {
+            let vote = match self.lifecycle.votes_from() {
+                None => super::read_probes::current_vote(&self.group).await,
+                // A rebuilt node is not part of any quorum yet.
+                Some(_) => Vec::new(),
+            };
+            let Some(response) = self.call_leader(leader, Kind::ReadIndex, vote).await else {
                 continue;
             };
             let response = response.map_err(|error| LeaderError::Call {

@@ -14,6 +14,7 @@ mod log_store;
 mod network;
 mod pacing;
 mod queue;
+mod read_probes;
 mod responses;
 mod runtime;
 mod state_machine;

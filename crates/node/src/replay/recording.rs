@@ -493,7 +493,8 @@ impl<'a> Trial<'a> {
             table_next: last_table.map_or(TABLE_FIRST, |last| TableId(last.0 + 1)),
             ..Catalog::default()
         };
-        let machine = Machine::of(catalog, recording.start, recording.time);
+        let mut machine = Machine::of(catalog, recording.start, recording.time);
+        machine.ignore_fuel_budgets();
         let mut player = Player::of(registry, machine, state_of(&recording.rows)?);
         // Allow clients to send internal commands, because a recording does not distinguish commands that timers ran
         // from commands that clients sent.

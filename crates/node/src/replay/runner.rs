@@ -183,10 +183,16 @@ impl Replay {
         let payload = instead.unwrap_or_else(|| step.payload.clone());
         let (output, events) = self.player.apply(index, &payload)?;
         step.events = events;
-        let has_response = matches!(output, Output::Decision(Decision::Completed(_)));
+        let has_response = matches!(
+            output,
+            Output::Decision(Decision::Completed(_) | Decision::Deferred { .. })
+        );
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
         if let Output::Replies(replies) = output {
             step.replies = replies;
+            if self.player.machine.catalog().deferred_proposers != 0 {
+                omit_deferred(step)?;
+            }
         }
         match control.map(|entry| entry.body.split_requester().1) {
             Some(Body::Kafka(_)) if has_response => self.show_as_requests(step),
@@ -353,4 +359,14 @@ impl Replay {
         self.newly_active.insert(manifest.application.clone(), manifest.version);
         Ok(refusals)
     }
+}
+
+/// Removes the deferred commands from a step. They appear in the later entry that runs them.
+fn omit_deferred(step: &mut Step) -> Result<(), Error> {
+    let mut entry = Entry::from_bytes(&step.payload).map_err(Error::unreadable)?;
+    if let Body::Requests(requests) | Body::RequestsBy(machine::RequestsBy(requests)) = &mut entry.body {
+        requests.truncate(step.replies.len());
+    }
+    step.payload = entry.to_bytes().into();
+    Ok(())
 }

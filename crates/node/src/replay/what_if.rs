@@ -117,7 +117,9 @@ impl WhatIf {
     /// See [`Error`].
     pub fn step(&mut self) -> Result<Option<Compared>, Error> {
         self.real.player.machine.unkeyed_commands = Some(Default::default());
+        self.real.player.machine.entry_fuel.recorded = Some(Default::default());
         let real = self.real.step()?;
+        self.other.player.machine.entry_fuel.forced = self.real.player.machine.entry_fuel.recorded.take();
         self.other.player.machine.forced_unkeyed = self.real.player.machine.unkeyed_commands.take().unwrap_or_default();
         let (Some(real), Some(other)) = (real, self.other.step()?) else {
             return Ok(None);

@@ -36,7 +36,7 @@ use crate::metrics::Metrics;
 use crate::migration::takeover::assessment;
 use crate::peer::frames::Kind;
 use crate::peer::messages::Proposed;
-use crate::pipeline::driver::{Admission, Event, LeaderTerm};
+use crate::pipeline::driver::{Admission, Event, LeaderTerm, Order};
 use crate::pipeline::forwarded_batches;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, LeaderCalls, MemberView, is_alive};
@@ -135,7 +135,7 @@ impl Handle {
         Ok(())
     }
 
-    fn require_leading(&self) -> Result<Term, SubmitError> {
+    pub(super) fn require_leading(&self) -> Result<Term, SubmitError> {
         if self.stopping.load(Ordering::Acquire) {
             return Err(SubmitError::Unavailable("the node is stopping".to_owned()));
         }
@@ -185,14 +185,8 @@ impl Handle {
         {
             self.require_resumed()?;
         }
-        if let Some(needed) = body.needs().filter(|needed| !self.applied_state.catalog().has(*needed)) {
-            let reason = format!(
-                "the request requires level {}, but the cluster is at level {}: a node of an earlier release \
-                     could not apply it",
-                needed.level(),
-                self.applied_state.catalog().cluster.level
-            );
-            return Ok(refused("level_too_low", reason));
+        if let Some(refusal) = self.level_refusal(&body) {
+            return Ok(refusal);
         }
         // Check only a level above the current one. Apply rejects any other level, and no member parks at such an
         // entry.
@@ -229,15 +223,26 @@ impl Handle {
         }
         let (decision, decided) = oneshot::channel();
         self.events
-            .send(Event::Propose(Box::new(body), decision))
+            .send(Event::Propose(Box::new(body), None, decision))
             .map_err(|_| stopped())?;
-        match decided.await.unwrap_or_else(|_| Err(unknown())) {
-            // The entry was ordered after a fence.
-            Ok(Decision::Refused {
-                code: "not_serving", ..
-            }) if is_client_request => Err(SubmitError::NotLeader { leader: None }),
-            decided => decided,
+        let decision = decided.await.unwrap_or_else(|_| Err(unknown()))?;
+        if is_client_request {
+            client_decision(decision)
+        } else {
+            Ok(decision)
         }
+    }
+
+    /// Returns the refusal of an entry that the cluster's level does not allow.
+    pub(super) fn level_refusal(&self, body: &Body) -> Option<Decision> {
+        let catalog = self.applied_state.catalog();
+        let needed = body.needs().filter(|needed| !catalog.has(*needed))?;
+        let reason = format!(
+            "the request requires level {}, but the cluster is at level {}: a node of an earlier release could not apply it",
+            needed.level(),
+            catalog.cluster.level
+        );
+        Some(refused("level_too_low", reason))
     }
 
     /// Returns the reason why the level cannot be raised now, if there is one. Each member must be up and confirm that
@@ -387,14 +392,24 @@ impl Handle {
 }
 
 /// Returns the size of a control entry for the size limit. For a module chunk, only the chunk's bytes are counted.
-fn body_bytes(body: &Body) -> usize {
+pub(super) fn body_bytes(body: &Body) -> usize {
     match body {
         Body::ModuleChunk(chunk) => chunk.bytes.len(),
         other => encode_unstamped(other).len(),
     }
 }
 
-fn too_large(bytes: usize, max: usize) -> SubmitError {
+/// Converts the refusal of a client's entry that was ordered after a fence, so that its request is held.
+pub(super) fn client_decision(decision: Decision) -> Result<Decision, SubmitError> {
+    match decision {
+        Decision::Refused {
+            code: "not_serving", ..
+        } => Err(SubmitError::NotLeader { leader: None }),
+        decision => Ok(decision),
+    }
+}
+
+pub(super) fn too_large(bytes: usize, max: usize) -> SubmitError {
     SubmitError::TooLarge(format!(
         "the entry would have {bytes} bytes, which exceeds the limit of {max}"
     ))
@@ -431,20 +446,32 @@ pub(super) fn unknown() -> SubmitError {
 impl Commands for Handle {
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>> {
         Box::pin(async move {
-            let submitted = self.submit_locally(&[request]).await.and_then(only);
+            let submitted = self.submit_locally(&[request], None).await.and_then(only);
             submitted.inspect_err(|error| self.metrics.refused(error))
         })
     }
 
-    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
-        Box::pin(async {
-            let submitted = self.submit_locally(requests).await;
+    fn submit_batch<'a>(
+        &'a self,
+        connection: machine::ConnectionId,
+        requests: &'a [Request],
+    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+        Box::pin(async move {
+            let submitted = self.submit_locally(requests, Some(Order::Connection(connection))).await;
             submitted.inspect_err(|error| requests.iter().for_each(|_| self.metrics.refused(error)))
         })
     }
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
         self.submit_locally_in_order(&requests)
+    }
+
+    fn propose_in(
+        &self,
+        leader_term: LeaderTerm,
+        body: Body,
+    ) -> Result<Pending<'_, Result<Decision, SubmitError>>, SubmitError> {
+        self.propose_locally_in(leader_term, body)
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {

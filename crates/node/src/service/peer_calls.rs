@@ -68,7 +68,7 @@ impl PeerCallHandler {
         body: Bytes,
     ) -> Result<Vec<u8>, CallFailure> {
         match kind {
-            Kind::ReadIndex => encode(self.group.read_index_for_follower().await),
+            Kind::ReadIndex => encode(self.group.read_index_for_follower(caller, &body).await),
             Kind::Propose => {
                 let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
                 if !entry.body.any_node_may_submit() {

@@ -27,6 +27,11 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         let name = catalog.node_name(handle.node);
         problems.push(ProblemKind::SnapshotTooLarge.with(format!("node {name} has no disk space for {work}")));
     }
+    if let Some((application, command)) = handle.metrics.slow_commands.dominant(handle.metrics.clock.now()) {
+        problems.push(ProblemKind::ApplierBusy.with(format!(
+            "slow commands use most of the applier's time, mainly {command} of application {application}"
+        )));
+    }
     let restarts = TaskGroup::of(handle.leader.environment()).map(TaskGroup::restarts);
     for Restart { task, .. } in restarts.unwrap_or_default() {
         problems.push(ProblemKind::TaskFailing.with(format!(

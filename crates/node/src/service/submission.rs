@@ -1,13 +1,15 @@
-//! Passes commands to the driver.
+//! Passes commands, and the entries of Kafka clients, to the driver.
 
+use environment::channel::oneshot;
 use futures::FutureExt;
 use machine::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, PackedRequests, Pending, Reply, Request, SubmitError,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Body, Decision, PackedRequests, Pending, Reply, Request,
+    SubmitError,
 };
 
-use super::handle::{Handle, only, stopped, unknown};
+use super::handle::{Handle, body_bytes, client_decision, only, stopped, too_large, unknown};
 use crate::limits::RESERVE_ENTRY_BYTES_MAX;
-use crate::pipeline::driver::{Event, LeaderTerm, Replies, Submission};
+use crate::pipeline::driver::{Event, LeaderTerm, Order, Replies, Submission};
 use crate::storage::disk_space::Purpose;
 
 type Enqueued = Result<Replies, SubmitError>;
@@ -19,10 +21,14 @@ struct Trial {
 }
 
 impl Handle {
-    pub(super) async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
+    pub(super) async fn submit_locally(
+        &self,
+        requests: &[Request],
+        order: Option<Order>,
+    ) -> Result<Vec<Reply>, SubmitError> {
         let enqueued = {
             let (leader_term, mut trial) = self.accept(requests)?;
-            let enqueued = self.enqueue(requests, leader_term, trial.as_mut());
+            let enqueued = self.enqueue(requests, leader_term, order, trial.as_mut());
             self.start_trial(trial, requests);
             enqueued
         };
@@ -35,13 +41,40 @@ impl Handle {
             Ok((leader_term, trial)) => (Ok(leader_term), trial),
             Err(error) => (Err(error), None),
         };
+        let order = Some(self.admission.new_batch());
         let enqueued = requests.chunks(1).map(|request| {
-            self.enqueue(request, leader_term.clone()?, trial.as_mut())
+            self.enqueue(request, leader_term.clone()?, order, trial.as_mut())
                 .inspect_err(|error| leader_term = Err(error.clone()))
         });
         let replies = enqueued.map(|enqueued| self.reply(enqueued).boxed()).collect();
         self.start_trial(trial, requests);
         replies
+    }
+
+    /// See [`machine::Commands::propose_in`].
+    pub(super) fn propose_locally_in(
+        &self,
+        leader_term: LeaderTerm,
+        body: Body,
+    ) -> Result<Pending<'_, Result<Decision, SubmitError>>, SubmitError> {
+        self.require_leading()?;
+        let bytes = body_bytes(&body);
+        if self.require_serving(self.disk_space.admit(&body, bytes)?)? != leader_term {
+            return Err(SubmitError::NotLeader { leader: None });
+        }
+        if let Some(refusal) = self.level_refusal(&body) {
+            return Ok(std::future::ready(Ok(refusal)).boxed());
+        }
+        let bytes_max = self.applied_state.catalog().entry_bytes_max(&body);
+        if bytes > bytes_max {
+            return Err(too_large(bytes, bytes_max));
+        }
+        let (decision, decided) = oneshot::channel();
+        let event = Event::Propose(Box::new(body), Some(leader_term), decision);
+        self.events.send(event).map_err(|_| stopped())?;
+        Ok(decided
+            .map(|decided| decided.unwrap_or_else(|_| Err(unknown())).and_then(client_decision))
+            .boxed())
     }
 
     async fn reply(&self, enqueued: Enqueued) -> Result<Reply, SubmitError> {
@@ -81,9 +114,17 @@ impl Handle {
         }
     }
 
-    fn enqueue(&self, requests: &[Request], leader_term: LeaderTerm, trial: Option<&mut Trial>) -> Enqueued {
+    fn enqueue(
+        &self,
+        requests: &[Request],
+        leader_term: LeaderTerm,
+        order: Option<Order>,
+        trial: Option<&mut Trial>,
+    ) -> Enqueued {
         check_batch_size(requests)?;
-        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), leader_term)?;
+        let (submission, replies) = self
+            .admission
+            .admit(PackedRequests::from(requests), leader_term, order)?;
         if let Some(trial) = trial {
             trial.submissions.push(submission);
         } else {

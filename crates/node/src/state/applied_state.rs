@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use machine::{
     Catalog, ChangeId, Comparison, Consumers, Index, LeaderWait, Machine, NodeId, Problem, Service, StateDigest,
@@ -117,6 +118,7 @@ pub struct AppliedState {
     service_fault: Mutex<Option<(Service, Problem)>>,
     /// Whether the cluster was restored and has not been resumed.
     paused: AtomicBool,
+    round_trip_us: AtomicU64,
     /// The actions that this node's duties were waiting to take when they last ran.
     pub leader_waits: Mutex<Vec<LeaderWait>>,
     /// The leader's findings about other clusters, and their reports.
@@ -253,6 +255,16 @@ impl AppliedState {
 
     pub fn set_paused(&self, is_paused: bool) {
         self.paused.store(is_paused, Ordering::Release);
+    }
+
+    /// Returns the round trip to the farthest voter, without queueing delays.
+    pub fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
+    }
+
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.round_trip_us
+            .store(round_trip.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// Returns the log time of the last applied entry.

@@ -25,6 +25,12 @@ fn modules() -> [Vec<u8>; 2] {
 }
 
 async fn upgraded(world: &World, members: &[&Member], version: u32, module: &[u8]) {
+    let mut manifest = transform::manifest();
+    manifest.version = Version(version);
+    install(world, members, manifest, module).await;
+}
+
+pub async fn install(world: &World, members: &[&Member], manifest: machine::Manifest, module: &[u8]) {
     let digest = Digest::of(module);
     for (position, piece) in module.chunks(limits::MODULE_CHUNK_BYTES).enumerate() {
         let chunk = ModuleChunk {
@@ -35,8 +41,6 @@ async fn upgraded(world: &World, members: &[&Member], version: u32, module: &[u8
         };
         world.propose(members, Body::ModuleChunk(chunk)).await;
     }
-    let mut manifest = transform::manifest();
-    manifest.version = Version(version);
     let plan = PlanApplication {
         manifest,
         code: Code::Wasm {

@@ -16,6 +16,7 @@ mod identity;
 mod leadership;
 mod membership;
 mod observe;
+mod prefetch;
 mod quarantine;
 mod readiness;
 mod recovery;

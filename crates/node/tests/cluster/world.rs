@@ -88,6 +88,8 @@ pub struct Member {
     pub peer: String,
 }
 
+type WrapBackend = dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync;
+
 /// The environment and data directories of one test's nodes.
 pub struct World {
     pub environment: Environment,
@@ -97,6 +99,7 @@ pub struct World {
     pub log: LogOptions,
     /// Adjusts the configuration of each node that starts.
     pub configure: Box<dyn Fn(&mut Config) + Send + Sync>,
+    pub wrap_backend: Arc<WrapBackend>,
     /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
     next_port: AtomicU16,
@@ -142,6 +145,7 @@ impl World {
                 ..LogOptions::default()
             },
             configure: Box::new(|_| ()),
+            wrap_backend: Arc::new(|backend| backend),
             addresses: Mutex::default(),
             next_port: AtomicU16::new(7000),
             real_port: None,
@@ -292,6 +296,7 @@ impl World {
         (self.configure)(&mut config);
         let damaged = AtomicU32::new(damaged);
         let open_state = self.backend();
+        let wrap_backend = self.wrap_backend.clone();
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);
             if damaged
@@ -303,7 +308,7 @@ impl World {
                     detail: "a test".to_owned(),
                 });
             }
-            open_state(directory)
+            open_state(directory).map(&*wrap_backend)
         };
         let node = Node::start(config, self.environment.clone(), backend, listener).await?;
         Ok(Member {

@@ -33,6 +33,7 @@ use crate::pipeline::applier::Applier;
 use crate::pipeline::driver::{Admission, Driver};
 use crate::pipeline::forwarded_batches::Batches;
 use crate::pipeline::observed_host::ObservedHost;
+use crate::pipeline::prefetch::Prefetcher;
 use crate::pipeline::reads::views::Views;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, GroupParts, GroupWatch, LeaderCalls, PeerService, Queue};
@@ -113,7 +114,7 @@ async fn start_in(
         config.level_max,
     );
     let applying = start_applying(&config, &environment, stores, &peers, &applied_state, &lifecycle).await?;
-    let leader = LeaderCalls::new(peers, applying.group.clone());
+    let leader = LeaderCalls::new(peers, applying.group.clone(), lifecycle.clone());
     let disk_space = DiskSpace::new(config.maintenance.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
     let handle = start_handle(&config, &applying, &leader, &applied_state, disk_space);
@@ -240,6 +241,7 @@ async fn start_applying(
         applied_state: applied_state.clone(),
         queue: queue.clone(),
         applications: ObservedHost::new(config.registry.host(), peers.metrics().clone()),
+        prefetcher: Prefetcher::new(environment, &config.registry, &shared.read()),
         converter: config.registry.host(),
         rehearsal: RehearsalHost::new(peers.node(), &config.registry),
         level_max: config.level_max,

@@ -17,6 +17,8 @@ use windows::{Windows, is_recent, window_of};
 
 /// The maximum number of recorded commands of all applications. Each uses 5 KiB, and at most 30 KiB for its lines.
 const SERIES_MAX: usize = 512;
+/// The inverse weight of the latest run in a command's expected fuel. Two runs that exhaust their fuel fill a turn.
+const AVERAGED_RUNS: u64 = 8;
 const LINES_MAX: usize = 40;
 const FAILURES_MAX: usize = 10;
 /// The name under which all undeclared commands are recorded. It is not a valid name.
@@ -41,6 +43,8 @@ struct State {
 #[derive(Default)]
 struct Series {
     last: TimeMs,
+    /// A moving average of the fuel of recent runs.
+    expected_fuel: u64,
     windows: Windows,
     lines: Lines<LINES_MAX>,
     /// Separate from `lines`, so that a command that logs often does not displace its failures.
@@ -48,8 +52,9 @@ struct Series {
 }
 
 impl Series {
-    fn record(&mut self, sequence: u64, run: CommandRun<'_>, timing: Option<Timing>, lines: &str) {
+    fn record(&mut self, sequence: u64, run: CommandRun<'_>, fuel: u64, timing: Option<Timing>, lines: &str) {
         self.last = run.time;
+        self.expected_fuel = (self.expected_fuel * (AVERAGED_RUNS - 1) + fuel) / AVERAGED_RUNS;
         self.windows.record(run, timing);
         for line in lines.lines() {
             self.lines.push(sequence, run, None, line);
@@ -101,7 +106,7 @@ impl State {
 
 impl CommandMetrics {
     /// Records a run and the lines that it logged. Once a command's buffers exist, only a failure allocates.
-    pub fn record(&self, run: CommandRun<'_>, timing: Option<Timing>, lines: &str) {
+    pub fn record(&self, run: CommandRun<'_>, fuel: u64, timing: Option<Timing>, lines: &str) {
         let mut state = self.0.lock();
         if state.pruned != window_of(run.time) {
             state.prune(run.time);
@@ -109,10 +114,18 @@ impl CommandMetrics {
         state.runs += 1;
         let sequence = state.runs;
         if let Some(series) = state.find(&run.manifest.application, run.command) {
-            series.record(sequence, run, timing, lines);
+            series.record(sequence, run, fuel, timing, lines);
         } else if let Some(series) = state.admit(run) {
-            series.record(sequence, run, timing, lines);
+            series.record(sequence, run, fuel, timing, lines);
         }
+    }
+
+    /// Returns the fuel that the command's next run is expected to use, or zero if it has not run recently.
+    pub fn expected_fuel(&self, application: &str, command: &str) -> u64 {
+        self.0
+            .lock()
+            .find(application, command)
+            .map_or(0, |series| series.expected_fuel)
     }
 
     /// Discards the runs of purged applications, whose log lines must not reappear after an installation of the same name.

@@ -47,7 +47,7 @@ fn percentiles_are_weighted_upper_bounds() {
     for micros in [0, 3, 4, 7, 8, 100, 65_535, 20_000_000] {
         let (metrics, shop) = (CommandMetrics::default(), manifest(1));
         for timing in [timing(micros, 17), timing(u64::MAX, 1), timing(u64::MAX, 1)] {
-            metrics.record(run(&shop, "c000", NOW, &APPLIED), timing, "");
+            metrics.record(run(&shop, "c000", NOW, &APPLIED), 0, timing, "");
         }
         let summary = &metrics.summaries("shop", NOW).commands[0];
         assert!(
@@ -62,7 +62,7 @@ fn percentiles_are_weighted_upper_bounds() {
 fn undeclared_names_share_one_series() {
     let (metrics, shop) = (CommandMetrics::default(), manifest(1));
     for number in 0..1000 {
-        metrics.record(run(&shop, &format!("x{number}"), NOW, &APPLIED), None, "");
+        metrics.record(run(&shop, &format!("x{number}"), NOW, &APPLIED), 0, None, "");
     }
     let commands = metrics.summaries("shop", NOW).commands.into_iter();
     let found: Vec<_> = commands.map(|it| (it.command, it.runs, it.p50_us)).collect();
@@ -73,7 +73,7 @@ fn undeclared_names_share_one_series() {
 fn series_are_limited_until_they_expire() {
     let (metrics, shop) = (CommandMetrics::default(), manifest(SERIES_MAX + 1));
     for command in &shop.commands {
-        metrics.record(run(&shop, &command.name, NOW, &APPLIED), None, "line");
+        metrics.record(run(&shop, &command.name, NOW, &APPLIED), 0, None, "line");
     }
     let state = |now| {
         let recent = metrics.summaries("shop", now);
@@ -87,6 +87,7 @@ fn series_are_limited_until_they_expire() {
     assert_eq!(state(AN_HOUR_LATER), (0, 0, false));
     metrics.record(
         run(&shop, &shop.commands[SERIES_MAX].name, AN_HOUR_LATER, &APPLIED),
+        0,
         None,
         "",
     );
@@ -97,7 +98,7 @@ fn series_are_limited_until_they_expire() {
 fn busy_command_forgets_old_windows() {
     let (metrics, shop) = (CommandMetrics::default(), manifest(1));
     for minute in 0..180 {
-        metrics.record(run(&shop, "c000", TimeMs(minute * 60_000), &APPLIED), None, "");
+        metrics.record(run(&shop, "c000", TimeMs(minute * 60_000), &APPLIED), 0, None, "");
     }
     assert_eq!(metrics.summaries("shop", TimeMs(179 * 60_000)).commands[0].runs, 60);
 }
@@ -106,9 +107,9 @@ fn busy_command_forgets_old_windows() {
 fn lines_do_not_displace_failures() {
     let (metrics, shop) = (CommandMetrics::default(), manifest(1));
     let failed = Outcome::Failed(Failure::new(FailureCode::Trapped, "broken"));
-    metrics.record(run(&shop, "c000", NOW, &failed), None, "");
+    metrics.record(run(&shop, "c000", NOW, &failed), 0, None, "");
     let logged = "line\n".repeat(100) + &"€".repeat(1000);
-    metrics.record(run(&shop, "c000", NOW, &APPLIED), None, &logged);
+    metrics.record(run(&shop, "c000", NOW, &APPLIED), 0, None, &logged);
     let found = metrics.lines("shop", NOW);
     assert_eq!(found.len(), LINES_MAX + 1);
     assert_eq!(found[0].text, "€".repeat(lines::LINE_BYTES_MAX / 3) + "…");
@@ -118,7 +119,7 @@ fn lines_do_not_displace_failures() {
 #[test]
 fn recording_does_not_allocate() {
     let (metrics, shop) = (CommandMetrics::default(), manifest(1));
-    let record = |_| metrics.record(run(&shop, "c000", NOW, &APPLIED), timing(5, 1), "line");
+    let record = |_| metrics.record(run(&shop, "c000", NOW, &APPLIED), 0, timing(5, 1), "line");
     (0..LINES_MAX).for_each(record);
     let before = crate::allocations::calls();
     (0..1000).for_each(record);

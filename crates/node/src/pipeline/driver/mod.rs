@@ -1,23 +1,27 @@
 //! The driver, a loop that batches client requests into entries and proposes them.
 //!
-//! Batching provides the throughput. All requests that arrived since the previous proposal go into one entry.
+//! Batching provides the throughput. The requests that arrived since the previous proposal go into one entry, as far as
+//! their applications' turns allow. If apply defers commands, the driver proposes them again (docs/adr/0050).
 
+mod submission;
+mod turns;
 mod window;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use environment::Environment;
 use environment::channel::{mpsc, oneshot};
+use environment::{Environment, Instant, timeout};
+pub use machine::LeaderTerm;
 use machine::log::codec::Codec;
-use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
+use machine::{Body, Decision, Entry, Output, SubmitError, limits as log_limits, pack};
 use tracing::{Instrument, Span, debug, debug_span};
 
-use self::window::Window;
-use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_MAX};
-use crate::metrics::Metrics;
+pub use self::submission::{Admission, Order, Replies, Submission};
+use self::turns::Load;
+use self::window::{Verdict, Window};
 use crate::metrics::debug_log::{COMMAND, VariantName};
+use crate::metrics::{Metrics, Stage};
 use crate::raft::{Applied, Group, GroupError, Proposal};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
@@ -26,120 +30,23 @@ use crate::state::clocks::Clocks;
 pub enum Event {
     /// Client requests to propose.
     Submit(Submission),
-    /// A control entry to propose.
-    Propose(Box<Body>, oneshot::Sender<Result<Decision, SubmitError>>),
+    /// A control entry to propose. With a term, it is proposed only in that term.
+    Propose(
+        Box<Body>,
+        Option<LeaderTerm>,
+        oneshot::Sender<Result<Decision, SubmitError>>,
+    ),
     /// An in-flight entry has completed.
-    Settled { commands: usize, latency: Duration },
+    Settled(Settled),
     /// The node is stopping.
     Stop,
 }
 
-/// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LeaderTerm {
-    /// The term in which this node is the leader.
-    pub term: Term,
-    /// Number of fences so far ([`machine::Service::fences`]). Requests after a fence are void, so a request that was
-    /// accepted before a fence must not be proposed later.
-    pub fences: u64,
-}
-
-/// Requests that are proposed in the same entry, with the channel for their replies.
-pub struct Submission {
-    requests: PackedRequests,
-    leader_term: LeaderTerm,
-    replies: oneshot::Sender<Result<Vec<Reply>, SubmitError>>,
-    _permit: AdmissionPermit,
-    /// Held until the reply, if a full node has accepted the requests.
-    pub(crate) credit: Option<super::reads::trials::Credit>,
-}
-
-impl Submission {
-    /// Returns the number of requests and their size in bytes.
-    fn size(&self) -> (usize, usize) {
-        (self.requests.count(), self.requests.bytes())
-    }
-
-    pub(crate) fn reject(self, error: SubmitError) {
-        // The client may have stopped waiting.
-        self.replies.send(Err(error)).ok();
-    }
-}
-
-/// The receiver for the replies to one submission.
-pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
-
-/// Admission control, which bounds the number and size of queued requests.
-#[derive(Clone)]
-pub struct Admission(Arc<Waiting>);
-
-#[derive(Default)]
-struct Waiting {
-    requests: AtomicUsize,
-    bytes: AtomicUsize,
-    bytes_max: usize,
-}
-
-/// A reservation in the request queue, released when dropped.
-struct AdmissionPermit {
-    admission: Admission,
-    requests: usize,
-    bytes: usize,
-}
-
-impl Drop for AdmissionPermit {
-    fn drop(&mut self) {
-        self.admission.0.requests.fetch_sub(self.requests, Ordering::Relaxed);
-        self.admission.0.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-impl Admission {
-    /// Creates an empty queue for requests with a total size of at most `bytes_max`.
-    pub fn new(bytes_max: usize) -> Admission {
-        Admission(Arc::new(Waiting {
-            bytes_max,
-            ..Waiting::default()
-        }))
-    }
-
-    /// Returns the number of queued requests and their total size in bytes.
-    pub fn waiting(&self) -> (usize, usize) {
-        let waiting = &self.0;
-        (
-            waiting.requests.load(Ordering::Relaxed),
-            waiting.bytes.load(Ordering::Relaxed),
-        )
-    }
-
-    /// Admits requests, and returns their submission and the receiver for their replies.
-    ///
-    /// # Errors
-    /// Returns [`SubmitError::Overloaded`] if the queue is full.
-    pub fn admit(&self, packed: PackedRequests, leader_term: LeaderTerm) -> Result<(Submission, Replies), SubmitError> {
-        let (count, bytes) = (packed.count(), packed.bytes());
-        let requests = self.0.requests.fetch_add(count, Ordering::Relaxed) + count;
-        let total = self.0.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let permit = AdmissionPermit {
-            admission: self.clone(),
-            requests: count,
-            bytes,
-        };
-        if requests > REQUESTS_WAITING_MAX || total > self.0.bytes_max {
-            let text =
-                format!("{requests} requests totaling {total} bytes are queued: send fewer at once, or try again");
-            return Err(SubmitError::Overloaded(text));
-        }
-        let (replies, wait) = oneshot::channel();
-        let submission = Submission {
-            requests: packed,
-            leader_term,
-            replies,
-            _permit: permit,
-            credit: None,
-        };
-        Ok((submission, wait))
-    }
+/// The end of an entry with requests.
+pub struct Settled {
+    load: Load,
+    latency: Duration,
+    deferred: Vec<Submission>,
 }
 
 /// Batches requests into entries and proposes them.
@@ -148,7 +55,11 @@ pub struct Driver {
     group: Group,
     events: mpsc::UnboundedReceiver<Event>,
     event_sender: mpsc::UnboundedSender<Event>,
+    /// In the order of arrival.
     waiting: Vec<Submission>,
+    /// The requests that apply has deferred. While there are any, no requests are proposed.
+    deferred: Vec<Submission>,
+    arrivals: u64,
     window: Window,
     /// Number of proposals so far. It identifies a proposal in log events until its index is known.
     proposals: u64,
@@ -174,6 +85,8 @@ impl Driver {
             events,
             event_sender: event_sender.clone(),
             waiting: Vec::new(),
+            deferred: Vec::new(),
+            arrivals: 0,
             window: Window::default(),
             proposals: 0,
             stopped: false,
@@ -187,82 +100,126 @@ impl Driver {
 
     /// Runs the driver until the node stops.
     async fn run(mut self) {
-        while let Some(event) = self.events.recv().await {
-            self.handle_event(event).await;
-            while self.waiting.len() < log_limits::ENTRY_COMMANDS_MAX
-                && let Ok(event) = self.events.try_recv()
-            {
+        loop {
+            let event = match self.propose_what_fits().await {
+                Some(delay) => timeout(&self.environment, delay, self.events.recv()).await,
+                None => Ok(self.events.recv().await),
+            };
+            match event {
+                Ok(Some(event)) => self.handle_event(event).await,
+                Ok(None) => return,
+                Err(_) => continue,
+            }
+            // All queued events are handled, so that a flood does not delay an operator's request or another application.
+            for _ in 0..self.events.len() {
+                let Ok(event) = self.events.try_recv() else { break };
                 self.handle_event(event).await;
             }
             if self.stopped {
                 return;
-            }
-            while self.window.admits(self.waiting.iter().map(Submission::size)) {
-                self.propose_waiting().await;
             }
         }
     }
 
     async fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Submit(submission) => self.waiting.push(submission),
-            Event::Propose(body, decision) => self.propose_control(*body, decision).await,
-            Event::Settled { commands, latency } => {
-                self.window.settle(commands, latency);
+            Event::Submit(mut submission) => {
+                self.arrivals += 1;
+                submission.arrival = self.arrivals;
+                self.waiting.push(submission);
+            }
+            Event::Propose(body, leader_term, decision) => self.propose_control(*body, leader_term, decision).await,
+            Event::Settled(settled) => {
+                self.window.settle(settled.load, settled.latency);
+                self.deferred.extend(settled.deferred);
                 self.metrics.driver.in_flight.set(self.window.entries as u64);
             }
             Event::Stop => self.stopped = true,
         }
     }
 
+    /// Proposes entries until the window is full. Returns the delay after which it admits another one without an event.
+    async fn propose_what_fits(&mut self) -> Option<Duration> {
+        if !self.deferred.is_empty() {
+            // The entries in flight are deferred too, and their requests must keep their places.
+            if self.window.entries > 0 {
+                return None;
+            }
+            self.resume().await;
+        }
+        loop {
+            let waiting = self.waiting.iter().map(Submission::size);
+            let now = || self.metrics.clock.now();
+            match self.window.admits(waiting, self.applied_state.round_trip(), now) {
+                Verdict::Propose => self.propose_waiting().await,
+                Verdict::Wait => return None,
+                Verdict::ProposeAfter(delay) => return Some(delay),
+            }
+        }
+    }
+
+    /// Ends a deferral, and returns its requests to the queue. They fail there if the term has ended.
+    async fn resume(&mut self) {
+        let terms = self.deferred.iter().map(|submission| submission.leader_term);
+        let leader_term = terms.max_by_key(|leader_term| (leader_term.term, leader_term.fences));
+        // If this entry is not applied, the next requests are deferred again.
+        self.propose_control(Body::ResumeCommands, leader_term, oneshot::channel().0)
+            .await;
+        self.waiting.append(&mut self.deferred);
+        self.waiting.sort_by_key(Submission::rank);
+    }
+
     async fn propose_waiting(&mut self) {
-        let Some(leader_term) = self.waiting.first().map(|first| first.leader_term) else {
+        let catalog = self.applied_state.catalog();
+        let expected_fuel = |application: &str, command: &str| match catalog.active_version(application) {
+            Some(_) => self.metrics.commands.expected_fuel(application, command),
+            None => 0,
+        };
+        let (submissions, load) = turns::take(&mut self.waiting, &expected_fuel);
+        let Some(leader_term) = submissions.first().map(|first| first.leader_term) else {
             return;
         };
-        let same_term = self
-            .waiting
-            .iter()
-            .take_while(|submission| submission.leader_term == leader_term);
-        let count = how_many_fit(same_term.map(Submission::size));
-        let rest = self.waiting.split_off(count.min(self.waiting.len()));
-        let now = std::mem::replace(&mut self.waiting, rest);
+        debug_assert!(load.commands <= log_limits::ENTRY_COMMANDS_MAX);
         let packed = self.metrics.clock.now();
-        let payload = pack(
-            self.clocks.log_time(),
-            now.iter().map(|submission| &submission.requests),
-        );
-        let commands: usize = now.iter().map(|submission| submission.requests.count()).sum();
+        let requests = submissions.iter().map(|submission| &submission.requests);
+        let payload = pack(self.clocks.log_time(), requests);
+        let commands = load.commands;
         self.metrics.driver.entry_commands.size(commands);
         let span = self.proposal_span();
         debug!(target: COMMAND, parent: &span, term = %leader_term.term, commands, "proposing commands");
-        let proposed = if self.applied_state.catalog().cluster.service.fences == leader_term.fences {
-            self.group.propose_in(leader_term.term, payload.into()).await
-        } else {
-            Err(GroupError::NotLeader)
-        };
-        match proposed {
+        match self.propose_in(leader_term, payload).await {
             Ok(proposal) => {
-                self.window.add(commands);
+                self.window.add(load, packed);
                 self.metrics.driver.in_flight.set(self.window.entries as u64);
-                let (group, settled, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
+                let (group, events, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
                 let replies = async move {
-                    let waiting = now
-                        .into_iter()
-                        .map(|waiting| (waiting.requests.count(), waiting.replies));
-                    super::replies::deliver(proposal, waiting, &group, &metrics, packed).await;
+                    let deferred = deliver(proposal, submissions, &group, &metrics, packed).await;
                     let latency = metrics.clock.now() - packed;
-                    settled.send(Event::Settled { commands, latency }).ok();
+                    events
+                        .send(Event::Settled(Settled {
+                            load,
+                            latency,
+                            deferred,
+                        }))
+                        .ok();
                 };
                 self.environment.spawn_essential("replies", replies.instrument(span));
             }
             Err(error) => {
                 let error = submit_error(error, &self.group);
                 debug!(target: COMMAND, parent: &span, %error, "proposal failed");
-                for submission in now {
-                    submission.replies.send(Err(error.clone())).ok();
+                for submission in submissions {
+                    submission.reject(error.clone());
                 }
             }
         }
+    }
+
+    async fn propose_in(&self, leader_term: LeaderTerm, payload: Vec<u8>) -> Result<Proposal, GroupError> {
+        if self.applied_state.catalog().cluster.service.fences != leader_term.fences {
+            return Err(GroupError::NotLeader);
+        }
+        self.group.propose_in(leader_term.term, payload.into()).await
     }
 
     fn proposal_span(&mut self) -> Span {
@@ -270,16 +227,22 @@ impl Driver {
         debug_span!(target: COMMAND, "proposal", node = %self.metrics.node, id = self.proposals)
     }
 
-    /// Proposes a control entry on its own, after all requests that were submitted before it.
-    async fn propose_control(&mut self, body: Body, decision: oneshot::Sender<Result<Decision, SubmitError>>) {
-        while !self.waiting.is_empty() {
-            self.propose_waiting().await;
-        }
+    /// Proposes a control entry on its own, ahead of the requests that are waiting.
+    async fn propose_control(
+        &mut self,
+        body: Body,
+        leader_term: Option<LeaderTerm>,
+        decision: oneshot::Sender<Result<Decision, SubmitError>>,
+    ) {
         let span = self.proposal_span();
         debug!(target: COMMAND, parent: &span, kind = %VariantName(body.bare()), "proposing a control entry");
         let time = self.clocks.log_time();
         let payload = Entry { time, body }.to_bytes();
-        match self.group.propose(payload.into()).await {
+        let proposed = match leader_term {
+            Some(leader_term) => self.propose_in(leader_term, payload).await,
+            None => self.group.propose(payload.into()).await,
+        };
+        match proposed {
             Ok(proposal) => {
                 let group = self.group.clone();
                 let deciding = async move {
@@ -293,15 +256,35 @@ impl Driver {
     }
 }
 
-/// Returns how many submissions fit in one entry, given the request count and size of each. The result is at least one.
-fn how_many_fit(sizes: impl Iterator<Item = (usize, usize)>) -> usize {
-    let (mut requests, mut bytes) = (0, 0);
-    let fitting = sizes.take_while(|(of_requests, of_bytes)| {
-        requests += of_requests;
-        bytes += of_bytes;
-        requests <= log_limits::ENTRY_COMMANDS_MAX && bytes <= ENTRY_PACK_BYTES
-    });
-    fitting.count().max(1)
+/// Waits for the entry to be applied, and sends each submission its replies. Returns the deferred requests. `packed` is
+/// the time at which the entry was batched.
+async fn deliver(
+    proposal: Proposal,
+    submissions: Vec<Submission>,
+    group: &Group,
+    metrics: &Metrics,
+    packed: Instant,
+) -> Vec<Submission> {
+    let error = match proposal.outcome().await {
+        Ok((index, Applied::Output(Output::Replies(replies)))) => {
+            metrics.entries.record(index, Stage::Batched, packed);
+            debug!(target: COMMAND, %index, commands = replies.len(), "sending replies");
+            let mut replies = replies.into_iter();
+            let complete = |submission: Submission| submission.complete(&mut replies);
+            return submissions.into_iter().filter_map(complete).collect();
+        }
+        // The entry was ordered after a fence, so none of its requests was or will be applied.
+        Ok((_, Applied::Output(Output::Void))) => SubmitError::NotLeader { leader: None },
+        Ok((_, Applied::Output(Output::Decision(_)) | Applied::Nothing | Applied::Unknown(_))) => {
+            SubmitError::OutcomeUnknown("the entry produced an unexpected kind of result".to_owned())
+        }
+        Err(error) => submit_error(error, group),
+    };
+    debug!(target: COMMAND, %error, "proposal failed");
+    for submission in submissions {
+        submission.reject(error.clone());
+    }
+    Vec::new()
 }
 
 async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitError> {

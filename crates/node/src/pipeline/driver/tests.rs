@@ -12,8 +12,8 @@ use machine::{
 };
 use store::state::{DiskBackend, DiskOptions};
 
-use super::{Admission, Event, LeaderTerm, Submission, how_many_fit, pack};
-use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
+use super::{Admission, Event, LeaderTerm, Submission, pack};
+use crate::limits::{REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
 use crate::raft::entry_of;
 use crate::service::handle::Handle;
 use crate::{Config, Node};
@@ -48,7 +48,7 @@ async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
 
 async fn submit_in(handle: &Handle, leader_term: Term, request: &Request) -> Result<Reply, SubmitError> {
     let packed = PackedRequests::from(std::slice::from_ref(request));
-    let (submission, replies) = handle.admission.admit(packed, of(leader_term)).unwrap();
+    let (submission, replies) = handle.admission.admit(packed, of(leader_term), None).unwrap();
     handle.events.send(Event::Submit(submission)).ok().unwrap();
     replies.await.unwrap().map(|mut replies| replies.remove(0))
 }
@@ -159,24 +159,6 @@ async fn ordered_requests_are_batched_in_order() {
 }
 
 #[test]
-fn entry_respects_count_and_size_limits() {
-    let fit = |length: usize, count: usize| how_many_fit(std::iter::repeat_n((1, length), count));
-    let most = log_limits::ENTRY_COMMANDS_MAX;
-    assert_eq!(fit(10, most), most);
-    assert_eq!(fit(10, most + 1), most);
-    assert_eq!(fit(ENTRY_PACK_BYTES / 4, 100), 4);
-    assert_eq!(fit(ENTRY_PACK_BYTES / 4 + 1, 100), 3);
-    assert_eq!(fit(ENTRY_PACK_BYTES, 2), 1);
-    assert_eq!(
-        fit(ENTRY_PACK_BYTES + 1, 2),
-        1,
-        "an oversized submission gets its own entry"
-    );
-    let batch = std::iter::repeat_n((ATOMIC_BATCH_COMMANDS_MAX, 10), most);
-    assert_eq!(how_many_fit(batch), most / ATOMIC_BATCH_COMMANDS_MAX);
-}
-
-#[test]
 fn largest_request_fits_in_an_entry() {
     let request = machine::Request {
         caller: None,
@@ -202,7 +184,7 @@ fn admitted(admission: &Admission, bytes: usize, count: usize) -> (usize, Vec<Su
     };
     let packed = PackedRequests::from(&[request][..]);
     let admitted: Vec<Submission> = (0..count)
-        .map_while(|_| admission.admit(packed.clone(), of(Term(1))).ok())
+        .map_while(|_| admission.admit(packed.clone(), of(Term(1)), None).ok())
         .map(|(submission, _)| submission)
         .collect();
     (admitted.len(), admitted)
@@ -221,22 +203,26 @@ fn admission_bounds_queue_and_releases_permits() {
         payload: vec![0; 1 << 20].into(),
         ..request(0)
     };
-    let refused = admission.admit(PackedRequests::from(&[large][..]), of(Term(1))).err();
+    let refused = admission
+        .admit(PackedRequests::from(&[large][..]), of(Term(1)), None)
+        .err();
     assert!(matches!(refused, Some(SubmitError::Overloaded(_))), "{refused:?}");
     drop(waiting);
     let several: Vec<Request> = (0..3).map(request).collect();
     let (_waiting, _replies) = admission
-        .admit(PackedRequests::from(&several[..]), of(Term(1)))
+        .admit(PackedRequests::from(&several[..]), of(Term(1)), None)
         .unwrap();
     assert_eq!(admission.waiting().0, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batched_requests_share_one_entry() {
+async fn cheap_batch_shares_one_entry() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let requests: Vec<Request> = (0..ATOMIC_BATCH_COMMANDS_MAX).map(request).collect();
-    let groups = requests.chunks(100).map(|requests| node.handle.submit_batch(requests));
+    let groups = requests
+        .chunks(100)
+        .map(|requests| node.handle.submit_batch(machine::ConnectionId(1), requests));
     let responses = futures::future::join_all(groups).await;
     for (response, requests) in responses.into_iter().zip(requests.chunks(100)) {
         let replies = response.unwrap();

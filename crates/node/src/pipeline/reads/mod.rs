@@ -1,8 +1,11 @@
-//! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads.
+//! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads,
+//! against a version of the state that later entries do not change (docs/adr/0049).
 
 mod changes;
 mod inspect;
 mod journal;
+mod lane;
+mod read_index;
 mod topics;
 mod transactions;
 pub(crate) mod trials;
@@ -15,21 +18,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::channel::{mpsc, oneshot};
+use environment::channel::oneshot;
 use environment::{Environment, timeout};
 use host::{Host, Registry};
 use machine::migration::model::journal::{PageRequest, SourcePage};
 use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, Event, EventPage,
-    Fetched, Index, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
+    Fetched, Index, Machine, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
 };
 use parking_lot::RwLock;
+use store::state::ReadVersion;
 use store::streams::StreamReader;
 use store::streams::tiering::BlockRef;
 use tracing::error;
 
-use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
+use self::lane::{Jobs, Lane, Queue};
+pub use self::read_index::ReadIndexBatcher;
+use crate::limits::DOWNCAST_PAGE_FUEL;
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
@@ -71,7 +77,27 @@ enum Job {
     SourcePage(String, PageRequest, ReplySender<SourcePage>),
     TopicPage(TopicPageRequest, ReplySender<TopicPage>),
     ClientState(Bytes, ReplySender<ClientStatePage>),
-    Inspect(Box<dyn FnOnce(&mut Reader) + Send>),
+    Inspect(Lane, Box<dyn FnOnce(&mut Reader) + Send>),
+}
+
+impl Job {
+    fn lane(&self) -> Lane {
+        match self {
+            Job::Read(read, ..) => Lane::of(read),
+            Job::Inspect(lane, _) => *lane,
+            Job::Events(EventsRequest { version: Some(_), .. }, _) => Lane::Queries,
+            Job::Events(..)
+            | Job::Batches(..)
+            | Job::Fetch(..)
+            | Job::Aborted(..)
+            | Job::Producers(..)
+            | Job::Transactions(..)
+            | Job::Changes(..)
+            | Job::SourcePage(..)
+            | Job::TopicPage(..)
+            | Job::ClientState(..) => Lane::Short,
+        }
+    }
 }
 
 /// The parameters of a read from a stream.
@@ -87,8 +113,9 @@ struct EventsRequest {
 /// The pool of threads that serve reads.
 #[derive(Clone)]
 pub struct Readers {
-    queues: Arc<Vec<mpsc::Sender<Job>>>,
-    next: Arc<AtomicUsize>,
+    /// The queue of each [`Lane`], in the order of its variants.
+    queues: Arc<[Queue<Job>; 3]>,
+    dispatched: Arc<AtomicUsize>,
     /// The number of undecided trials.
     trials: Arc<AtomicUsize>,
     applied_state: Arc<AppliedState>,
@@ -108,12 +135,13 @@ impl Readers {
         applied_state: &Arc<AppliedState>,
         clocks: &Clocks,
     ) -> Readers {
-        let queues = (0..READERS)
-            .map(|_| {
-                let (queue, jobs) = mpsc::channel(READS_WAITING_MAX / READERS);
+        let queues = [Lane::Short, Lane::Queries, Lane::Trials].map(|lane| {
+            let (queue, jobs) = Queue::new();
+            for _ in 0..lane.threads(environment.system.processors()) {
                 let reader = Reader {
                     environment: environment.clone(),
                     shared: shared.clone(),
+                    machine: Machine::default(),
                     applications: registry.host(),
                     converter: registry.host(),
                     streams: tier.streams().clone(),
@@ -121,13 +149,13 @@ impl Readers {
                     credits: Default::default(),
                     lifecycle: lifecycle.clone(),
                 };
-                environment.spawn_permanent_worker("reader", reader.run(jobs));
-                queue
-            })
-            .collect();
+                environment.spawn_permanent_worker(lane.thread_name(), reader.run(jobs.clone()));
+            }
+            queue
+        });
         Readers {
             queues: Arc::new(queues),
-            next: Arc::default(),
+            dispatched: Arc::default(),
             trials: Arc::default(),
             applied_state: applied_state.clone(),
             environment: environment.clone(),
@@ -138,7 +166,7 @@ impl Readers {
 
     /// Returns the number of reads since the node started. It wraps around.
     pub fn dispatched(&self) -> usize {
-        self.next.load(Ordering::Relaxed)
+        self.dispatched.load(Ordering::Relaxed)
     }
 
     /// Serves a read from the currently applied state.
@@ -275,13 +303,18 @@ impl Readers {
         self.dispatch(&job).await
     }
 
+    fn queue(&self, lane: Lane) -> &Queue<Job> {
+        &self.queues[lane as usize]
+    }
+
     async fn dispatch<T>(&self, job: impl Fn(ReplySender<T>) -> Job) -> Result<T, ReadError> {
         // The downloaded blocks are held until the read ends, so each attempt gets further than the previous one.
         let mut downloaded = Vec::new();
         loop {
             let (reply, wait) = oneshot::channel();
-            let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
-            let sent = self.queues[turn].send(job(reply)).await;
+            self.dispatched.fetch_add(1, Ordering::Relaxed);
+            let job = job(reply);
+            let sent = self.queue(job.lane()).send(job).await;
             sent.map_err(|_| StorageError::Stopping)?;
             let block = match wait.await.map_err(|_| StorageError::Stopping)? {
                 Ok(value) => return Ok(value),
@@ -296,6 +329,8 @@ impl Readers {
 struct Reader {
     environment: Environment,
     shared: Arc<RwLock<SharedState>>,
+    /// The parts of the state machine that the current read needs. It is reused to avoid allocations.
+    machine: Machine,
     applications: Host,
     converter: Host,
     streams: StreamReader,
@@ -306,12 +341,20 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
-        while let Some(job) = jobs.recv().await {
+    async fn run(mut self, jobs: Arc<Jobs<Job>>) {
+        while let Some(job) = jobs.next().await {
             // The requester may have stopped waiting, so send errors are ignored.
             match job {
-                Job::Read(read, now, reply) => drop(reply.send(self.catch_panic(|reader| reader.read(&read, now)))),
-                Job::Inspect(inspect) => inspect(&mut self),
+                Job::Read(.., reply) if reply.is_closed() => {}
+                Job::Read(read, now, reply) => {
+                    let rows = self.begin_read(&read);
+                    if Lane::of(&read) == Lane::Queries {
+                        // The simulator applies entries here, as other threads do during a real query.
+                        environment::yield_now().await;
+                    }
+                    drop(reply.send(self.catch_panic(|reader| reader.read(&read, now, &rows))));
+                }
+                Job::Inspect(_, inspect) => inspect(&mut self),
                 Job::Events(_, reply) if reply.is_closed() => {}
                 Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
                 Job::ClientState(after, reply) => {
@@ -356,13 +399,25 @@ impl Reader {
         result.map_err(|error| missed.map_or(Unserved::Failed(error), Unserved::Offloaded))
     }
 
-    fn read(&mut self, read: &Read, now: TimeMs) -> Result<Attempt, ReadError> {
+    /// Copies the parts of the state machine that `read` needs, and returns the rows at the same index.
+    fn begin_read(&mut self, read: &Read) -> ReadVersion {
         let shared = self.shared.read();
-        let (value, is_ahead_of_log) = shared.machine.read_at(
+        shared.machine.copy_for_read(read, &mut self.machine);
+        shared.state.read_version()
+    }
+
+    /// Returns the catalog and the rows at the applied index.
+    fn version(&self) -> (Arc<Catalog>, ReadVersion) {
+        let shared = self.shared.read();
+        (shared.machine.catalog().clone(), shared.state.read_version())
+    }
+
+    fn read(&mut self, read: &Read, now: TimeMs, rows: &ReadVersion) -> Result<Attempt, ReadError> {
+        let (value, is_ahead_of_log) = self.machine.read_at(
             now,
             Some(&|| self.environment.chance.next_u64()),
             read,
-            &shared.state,
+            rows,
             &mut self.applications,
             &mut self.converter,
         );
@@ -371,7 +426,7 @@ impl Reader {
             return Err(error);
         }
         Ok(Attempt {
-            index: shared.machine.applied(),
+            index: self.machine.applied(),
             value,
             is_ahead_of_log,
         })
@@ -495,7 +550,7 @@ impl Reader {
 
     fn fetch(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
         if self.streams.end(stream).is_none() {
-            let records = kafka::records(&self.shared.read().state, stream, from, bytes_max);
+            let records = kafka::records(&self.version().1, stream, from, bytes_max);
             return records
                 .map(Fetched::Records)
                 .map_err(|error| ReadError::Unavailable(error.to_string()));
@@ -542,46 +597,5 @@ fn require_events(stream: &str) -> Result<(), ReadError> {
         Err(ReadError::Partition(stream.to_owned()))
     } else {
         Ok(())
-    }
-}
-
-/// Obtains read indexes from the leader, with one request for all reads that are waiting.
-#[derive(Clone)]
-pub struct ReadIndexBatcher {
-    requests: mpsc::UnboundedSender<oneshot::Sender<Result<Index, ReadError>>>,
-}
-
-impl ReadIndexBatcher {
-    /// Starts the task that calls `ask`, with one call in flight at a time.
-    pub fn start<F>(environment: &Environment, ask: impl Fn() -> F + Send + Sync + 'static) -> ReadIndexBatcher
-    where
-        F: Future<Output = Result<Index, ReadError>> + Send,
-    {
-        let (questions, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<_>>();
-        environment.spawn_permanent("read index", async move {
-            while let Some(first) = waiting.recv().await {
-                // A read that arrives after the request has started must wait for the next request.
-                let mut round = vec![first];
-                while let Ok(next) = waiting.try_recv() {
-                    round.push(next);
-                }
-                let reply = ask().await;
-                for reader in round {
-                    reader.send(reply.clone()).ok();
-                }
-            }
-        });
-        ReadIndexBatcher { requests: questions }
-    }
-
-    /// Returns the index that a linearizable read starting now must wait for.
-    ///
-    /// # Errors
-    /// [`ReadError::Unconfirmed`].
-    pub async fn index(&self) -> Result<Index, ReadError> {
-        let (reply, wait) = oneshot::channel();
-
-        self.requests.send(reply).map_err(|_| StorageError::Stopping)?;
-        wait.await.map_err(|_| StorageError::Stopping)?
     }
 }

@@ -37,19 +37,19 @@ impl Readers {
 
 impl Reader {
     pub(super) fn aborted(&self, stream: &str, offsets: Range<Offset>) -> Result<Vec<Aborted>, ReadError> {
-        let found = kafka::aborted(&self.shared.read().state, stream, offsets);
+        let found = kafka::aborted(&self.version().1, stream, offsets);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
     pub(super) fn producers(&self, query: &kafka::ProducerQuery) -> Result<kafka::ProducerPage, ReadError> {
-        let shared = self.shared.read();
-        let found = kafka::producers(shared.machine.catalog(), &shared.state, query);
+        let (catalog, rows) = self.version();
+        let found = kafka::producers(&catalog, &rows, query);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
     pub(super) fn transactions(&self, from: &str, count: usize) -> Result<Vec<(String, Transaction)>, ReadError> {
-        let shared = self.shared.read();
-        let found = kafka::transactions(shared.machine.catalog(), &shared.state, from, count);
+        let (catalog, rows) = self.version();
+        let found = kafka::transactions(&catalog, &rows, from, count);
         found.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 }

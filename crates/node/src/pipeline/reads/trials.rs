@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 
 use machine::{Request, TableId};
 
-use super::{Job, Reader, Readers};
+use super::{Job, Lane, Reader, Readers};
 
-/// The number of waiting trials, which bounds the delay that rejected writers cause for reads.
+/// The number of waiting trials, which bounds the delay of a deletion behind rejected writers.
 const WAITING_MAX: usize = 256;
 
 type Rows = BTreeSet<(TableId, Vec<u8>)>;
@@ -43,7 +43,8 @@ impl Readers {
     /// Calls `decide`, with a credit if all `requests` free space. Trials are decided in the order of these calls, except that one that
     /// exceeds the queue's limit fails immediately.
     pub(crate) fn try_out(&self, requests: Vec<Request>, decide: impl FnOnce(Option<Credit>) + Send + 'static) {
-        let Some(slot) = self.queues[0]
+        let Some(send) = self
+            .queue(Lane::Trials)
             .try_reserve()
             .ok()
             .filter(|_| self.pending_trials() < WAITING_MAX)
@@ -52,14 +53,17 @@ impl Readers {
         };
         let pending = self.trials.clone();
         pending.fetch_add(1, Ordering::AcqRel);
-        slot.send(Job::Inspect(Box::new(move |reader| {
-            decide(
-                reader
-                    .catch_panic(|reader| Ok(reader.frees_space(&requests)))
-                    .unwrap_or_default(),
-            );
-            pending.fetch_sub(1, Ordering::AcqRel);
-        })));
+        send(Job::Inspect(
+            Lane::Trials,
+            Box::new(move |reader| {
+                decide(
+                    reader
+                        .catch_panic(|reader| Ok(reader.frees_space(&requests)))
+                        .unwrap_or_default(),
+                );
+                pending.fetch_sub(1, Ordering::AcqRel);
+            }),
+        ));
     }
 
     pub(crate) fn pending_trials(&self) -> usize {

@@ -10,13 +10,19 @@ use parking_lot::Mutex;
 use store::state::View;
 use tracing::warn;
 
-use super::Readers;
+use super::{Lane, Readers};
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::maintenance::Maintenance;
 
 const VIEWS_MAX: usize = 64;
+/// The number of further views, for principals that have fewer than [`RESERVED_PER_PRINCIPAL`].
+const RESERVED_VIEWS: usize = 16;
+const RESERVED_PER_PRINCIPAL: usize = 2;
+/// The time for which a request waits for a view to close.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAIT_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(600);
 /// The idle time after which a view gives way to a new one. An interrupted client leaves its view open.
 const CROWDED_IDLE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -35,6 +41,7 @@ struct Frozen {
 
 struct Open {
     id: u64,
+    principal: String,
     frozen: Arc<Frozen>,
     since: Instant,
     used: Instant,
@@ -134,10 +141,20 @@ impl Views {
         is_excessive.then_some(*oldest)
     }
 
+    /// Waits until the principal may open a view, or until the time is up.
+    async fn wait_for_room(&self, principal: &str) {
+        let is_crowded = || self.open.lock().as_ref().is_some_and(|open| !has_room(open, principal));
+        let deadline = self.now() + WAIT_MAX;
+        while is_crowded() && self.now() < deadline {
+            self.remove(|it| self.now() - it.used >= CROWDED_IDLE_TIME_MAX);
+            self.readers.environment.sleep(WAIT_INTERVAL).await;
+        }
+    }
+
     async fn freeze(&self) -> Result<Frozen, ReadError> {
         let (_, rows) = self.maintenance.view().await.map_err(unavailable)?;
         self.readers
-            .on_reader(move |_| {
+            .on_reader(Lane::Short, move |_| {
                 Ok(Frozen {
                     machine: Machine::load_for_reads(&*rows).map_err(unavailable)?,
                     rows: rows.clone(),
@@ -145,6 +162,17 @@ impl Views {
             })
             .await
     }
+}
+
+fn has_room(open: &[Open], principal: &str) -> bool {
+    is_admitted(
+        open.len(),
+        open.iter().filter(|view| view.principal == principal).count(),
+    )
+}
+
+fn is_admitted(all: usize, own: usize) -> bool {
+    all < VIEWS_MAX || all < VIEWS_MAX + RESERVED_VIEWS && own < RESERVED_PER_PRINCIPAL
 }
 
 /// Compares the hashes and sizes of the views' files with those of the current state.
@@ -158,21 +186,20 @@ fn exceeds_limit(retained: &BTreeSet<(u128, u64)>, current: &BTreeSet<(u128, u64
 }
 
 impl ReadViews for Views {
-    fn open(&self) -> Pending<'_, Result<ReadView, ReadError>> {
+    fn open(&self, principal: String) -> Pending<'_, Result<ReadView, ReadError>> {
         Box::pin(async move {
             if self.disk_space.is_low() {
                 return Err(unavailable("the node is low on disk space"));
             }
+            self.wait_for_room(&principal).await;
             let (frozen, id) = (
                 Arc::new(self.freeze().await?),
                 self.readers.environment.chance.next_u64(),
             );
-            if self.open.lock().iter().flatten().count() >= VIEWS_MAX {
-                self.remove(|it| self.now() - it.used >= CROWDED_IDLE_TIME_MAX);
-            }
             match self.open.lock().as_mut().ok_or_else(closed)? {
-                open if open.len() < VIEWS_MAX => open.push(Open {
+                open if has_room(open, &principal) => open.push(Open {
                     id,
+                    principal,
                     frozen,
                     since: self.now(),
                     used: self.now(),
@@ -200,7 +227,7 @@ impl ReadViews for Views {
             let (frozen, applied) = (self.frozen(id).ok_or_else(closed)?, &self.readers.applied_state.applied);
             let (began, before, is_scan) = (self.now(), applied.get(), !matches!(read, Read::Get { .. }));
             let live = self.readers.applied_state.catalog();
-            let response = self.readers.on_reader(move |reader| {
+            let response = self.readers.on_reader(Lane::of(&read), move |reader| {
                 // A read in another layout checks permissions, which must be the current ones.
                 let authorized = matches!(read, Read::InLayout { .. }).then(|| {
                     let mut catalog = machine::Catalog::clone(frozen.machine.catalog());
@@ -233,6 +260,15 @@ impl ReadViews for Views {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reserve_is_for_principals_with_few_views() {
+        let cases = [(63, 63), (64, 2), (64, 1), (79, 0), (80, 0)];
+        assert_eq!(
+            cases.map(|(all, own)| is_admitted(all, own)),
+            [true, false, true, true, false]
+        );
+    }
 
     #[test]
     fn only_obsolete_files_count() {

@@ -40,6 +40,16 @@ impl MemoryBudget {
         }
     }
 
+    /// Returns the limits of the client-facing servers.
+    #[must_use]
+    pub fn edge_limits(self) -> edge::Limits {
+        let default = edge::Limits::default();
+        edge::Limits {
+            body_bytes_max: self.fraction(4, default.body_bytes_max),
+            ..default
+        }
+    }
+
     /// Logs the budget, with a warning if the configured caches leave too little of it.
     pub fn log(self, limits: &Limits, tiering: &Tiering) {
         let Some(budget_bytes) = self.0 else { return };

@@ -200,6 +200,8 @@ pub enum HealthCode {
     IdempotencyKeysRejected = 63,
     /// The copied timers and calls of an application wait for an operator.
     TimersHeld = 64,
+    /// Slow commands use most of the applier's time, which delays the other applications.
+    ApplierBusy = 65,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
