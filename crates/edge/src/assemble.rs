@@ -17,6 +17,7 @@ use crate::routing::router::Router;
 use crate::server::connection::ConnectionContext;
 use crate::server::listener::{self, EdgeHandle, Server};
 use crate::server::workers::Workers;
+use crate::service::body_budget::BodyBudget;
 use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
 use crate::service::{Api, ApiState};
 use crate::telemetry::{ObserveOptions, Observer};
@@ -172,6 +173,7 @@ impl Edge {
             transform_package: options.transform_package,
             topics: options.topics,
             kafka_sources: options.kafka_sources,
+            bodies: BodyBudget::new(server.limits.body_bytes_max),
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),
             layout_readers: frames.layout_readers.clone(),

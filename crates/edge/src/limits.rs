@@ -13,6 +13,8 @@ pub struct Limits {
     pub in_flight_max: usize,
     /// The maximum total size of the requests that are held while no leader is known.
     pub held_bytes_max: usize,
+    /// The memory for the bodies of HTTP requests. Further bodies wait.
+    pub body_bytes_max: usize,
     /// The maximum time for which a request is held and rerouted before it fails.
     pub hold_max: Duration,
     /// The timeout for receiving an HTTP request's head, including the next request on a keep-alive connection.
@@ -37,6 +39,7 @@ impl Default for Limits {
             connections_max: 4096,
             in_flight_max: 4096,
             held_bytes_max: 64 << 20,
+            body_bytes_max: 1 << 30,
             hold_max: Duration::from_secs(10),
             head_time_max: Duration::from_secs(60),
             body_time_max: Duration::from_secs(120),

@@ -22,7 +22,7 @@ use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::http::route::{RouteMatch, Scope};
+use crate::http::route::{Priority, RouteMatch, Scope, Traffic};
 use crate::routing::{cutover_redirect, successor};
 use crate::security::confinement::Confinement;
 use crate::security::route_permission::RequestTarget;
@@ -127,6 +127,10 @@ impl Exchange<'_> {
             return no_such_method(request.method(), request.uri()).into_response();
         };
         let mut api = self.api.clone();
+        api.is_operator_request = self
+            .matched
+            .route
+            .is_some_and(|route| route.traffic == Traffic::Control && route.priority != Priority::Ordinary);
         if views::is_named(pattern.text, &request) {
             request = match Box::pin(views::enter(&mut api, request)).await {
                 Ok(ControlFlow::Continue(request)) => request,

@@ -130,6 +130,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::TieringDamaged => HealthCode::TieringDamaged,
         ProblemKind::CallsFailed => HealthCode::CallsFailed,
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
+        ProblemKind::ApplierBusy => HealthCode::ApplierBusy,
         ProblemKind::TaskFailing => HealthCode::TaskFailing,
         ProblemKind::MemberStalled => HealthCode::MemberStalled,
         ProblemKind::CommitsStalled => HealthCode::CommitsStalled,

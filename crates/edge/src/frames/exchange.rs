@@ -54,6 +54,7 @@ impl Frames {
         expires: Option<TimeMs>,
     ) -> Result<(), ConnectionError> {
         let mut batcher = CommandBatcher::of(client.principal.caller.clone().map(Arc::new));
+        let connection = machine::ConnectionId(self.connections.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
         let mut running = FuturesUnordered::new();
         let mut in_flight = 0;
         let mut reading = InputState::Open;
@@ -89,7 +90,7 @@ impl Frames {
                 let free = self.server.limits.in_flight_max.saturating_sub(in_flight);
                 let start = |job: Job| {
                     in_flight += job.response_count();
-                    running.push(self.handle(job, client));
+                    running.push(self.handle(job, connection, client));
                 };
                 match self.start_requests(context, pipe, &mut reading, &mut batcher, free, start) {
                     Ok(taken) => moved |= taken,

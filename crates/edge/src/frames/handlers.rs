@@ -7,7 +7,8 @@ use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
 use client::wire::limits::LEADER_WAIT_MS_MAX;
 use environment::{Instant, timeout};
 use machine::{
-    Action, Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError,
+    Action, Body, ConnectionId, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right,
+    SubmitError,
 };
 
 use super::batcher::{Commands, Job};
@@ -24,14 +25,14 @@ pub(super) type Responses = Vec<(u64, FromServer)>;
 
 impl Frames {
     /// Executes a request or batch of commands, and returns the responses.
-    pub(super) async fn handle(&self, job: Job, client: &AuthenticatedClient) -> Responses {
+    pub(super) async fn handle(&self, job: Job, connection: ConnectionId, client: &AuthenticatedClient) -> Responses {
         let received = self.router.observer.now();
         let is_data_request = !matches!(job, Job::OpenSession(_) | Job::SecondHello(_));
         let (correlation, result, metrics) = match job {
             Job::Batch(commands) => {
                 let (allowed, mut responses) = self.authorize_commands(commands, client);
                 if !allowed.requests.is_empty() {
-                    responses.append(&mut self.submit(allowed, client, received).await);
+                    responses.append(&mut self.submit(allowed, connection, client, received).await);
                 }
                 self.count_data_requests(&responses, received);
                 return responses;
@@ -112,8 +113,14 @@ impl Frames {
         (commands, refused)
     }
 
-    /// Submits a batch of commands as part of a single log entry.
-    async fn submit(&self, commands: Commands, client: &AuthenticatedClient, received: Instant) -> Responses {
+    /// Submits a batch of commands after the connection's earlier ones.
+    async fn submit(
+        &self,
+        commands: Commands,
+        connection: ConnectionId,
+        client: &AuthenticatedClient,
+        received: Instant,
+    ) -> Responses {
         let Commands {
             correlations,
             mut requests,
@@ -132,7 +139,7 @@ impl Frames {
         if !catalog.has(Feature::Access) {
             requests.iter_mut().for_each(|request| request.caller = None);
         }
-        let (status, responses) = match self.cluster.submit_batch(&requests).await {
+        let (status, responses) = match self.cluster.submit_batch(connection, &requests).await {
             Ok(replies) => {
                 let replied = requests.iter().zip(replies).map(|(request, reply)| {
                     self.observe(received, request, reply.index);
@@ -188,7 +195,8 @@ impl Frames {
                 decision @ (Decision::Done { .. }
                 | Decision::Planned(_)
                 | Decision::Registered(_)
-                | Decision::Completed(_)),
+                | Decision::Completed(_)
+                | Decision::Deferred { .. }),
             ) => Err(codes::unexpected(&decision)),
             // Retrying is safe, because an unused session expires automatically.
             Err(error) => Err(Box::pin(self.redirect(error, true, 0)).await),

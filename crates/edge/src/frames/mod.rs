@@ -46,6 +46,8 @@ pub(crate) struct Frames {
     sessions: Arc<RouteMetrics>,
     gets: Arc<RouteMetrics>,
     pub layout_readers: Arc<Readers>,
+    /// The number of connections so far.
+    connections: std::sync::atomic::AtomicU64,
 }
 
 impl Backend for Frames {
@@ -70,6 +72,7 @@ impl Frames {
         authenticator: Arc<Authenticator>,
     ) -> Self {
         Frames {
+            connections: 0.into(),
             layout_readers: Arc::default(),
             submits: server.metrics.route(SUBMIT),
             sessions: server.metrics.route(OPEN_SESSION),

@@ -34,6 +34,7 @@ type PendingResponse = (Response, OwnedSemaphorePermit);
 /// The state of a connection. The API handlers are methods of this type.
 pub(super) struct Connection {
     pub broker: Arc<Broker>,
+    pub id: machine::ConnectionId,
     /// The name of the additional listener that accepted the connection, or `None` for the main port.
     pub listener: Option<String>,
     pub transport: TransportInfo,
@@ -59,6 +60,7 @@ pub(crate) async fn serve(
 ) -> Result<(), ConnectionError> {
     let connection = Connection {
         broker: broker.clone(),
+        id: broker.batcher.new_connection(),
         listener,
         has_raw_sasl: false,
         client: broker.authenticator.authenticate(&transport, None)?,

@@ -91,7 +91,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 caller: None,
                 operation,
             };
-            queued.push(broker.queue(request).await);
+            queued.push(broker.queue(super::batcher::COORDINATOR, request).await);
         }
         for queued in queued {
             // A failed operation is still due at the next tick, so the error can be ignored.
@@ -201,7 +201,7 @@ impl Connection {
             step,
         };
         self.broker
-            .submit(self.request(operation))
+            .submit(self.id, self.request(operation))
             .await
             .map_err(as_coordinator)
     }

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::metrics::Rarely;
-use environment::{BoxFuture, Environment, Instant, Stream, timeout};
+use environment::{BoxFuture, Environment, Instant, Stream, timeout, yield_now};
 use kafka::messages::ByTopic;
 use machine::kafka::{Code, KafkaError, Listeners};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
@@ -209,16 +209,20 @@ impl Broker {
             }
         };
         let proposed = timeout(&self.environment, self.limits.request_time_max, proposed).await;
-        proposed.map_err(|_| Code::REQUEST_TIMED_OUT)?.map_err(|error| {
-            let code = match error {
-                SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Code::NOT_LEADER_OR_FOLLOWER,
-                SubmitError::OutcomeUnknown(_) | SubmitError::Overloaded(_) => Code::REQUEST_TIMED_OUT,
-                SubmitError::TooLarge(_) => Code::MESSAGE_TOO_LARGE,
-                SubmitError::DiskFull(_) => Code::KAFKA_STORAGE_ERROR,
-            };
-            code.with_reason(error.to_string())
-        })
+        proposed
+            .map_err(|_| Code::REQUEST_TIMED_OUT)?
+            .map_err(|error| kafka_error(&error))
     }
+}
+
+fn kafka_error(error: &SubmitError) -> KafkaError {
+    let code = match error {
+        SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Code::NOT_LEADER_OR_FOLLOWER,
+        SubmitError::OutcomeUnknown(_) | SubmitError::Overloaded(_) => Code::REQUEST_TIMED_OUT,
+        SubmitError::TooLarge(_) => Code::MESSAGE_TOO_LARGE,
+        SubmitError::DiskFull(_) => Code::KAFKA_STORAGE_ERROR,
+    };
+    code.with_reason(error.to_string())
 }
 
 /// A broker, as one of its listeners serves it.
@@ -241,20 +245,6 @@ impl KafkaBackend for Backend {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
         }
     }
-}
-
-/// Lets the other tasks of this thread run.
-async fn yield_now() {
-    let mut has_waited = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_waited, true) {
-            std::task::Poll::Ready(())
-        } else {
-            context.waker().wake_by_ref();
-            std::task::Poll::Pending
-        }
-    })
-    .await;
 }
 
 /// Maps each partition of each topic, preserving the order.

@@ -182,7 +182,7 @@ impl Connection {
         } else {
             Operation::Produce { produce }
         };
-        broker.queue(self.request(operation)).await
+        broker.queue(self.id, self.request(operation)).await
     }
 
     /// Authorizes a batch of commands, and counts them against the client's quota.

@@ -67,7 +67,7 @@ impl Connection {
             Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         )?;
         let request = self.request(Operation::Transaction { id, step });
-        let result = self.broker.submit(request).await.map_err(as_coordinator);
+        let result = self.broker.submit(self.id, request).await.map_err(as_coordinator);
         if let Err(KafkaError {
             code: Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED | Code::INVALID_REQUEST,
             reason: Some(reason),

@@ -35,6 +35,8 @@ pub(crate) struct Api {
     state: Arc<ApiState>,
     /// The timings of the HTTP request for which this handle was made, if any.
     timings: Option<Arc<RequestTimings>>,
+    /// Whether the request's route is for operators, so that its body may use the reserve.
+    pub(crate) is_operator_request: bool,
     /// The read view that the request has named.
     pub(crate) view: Option<Arc<machine::ReadView>>,
 }
@@ -64,6 +66,7 @@ pub(crate) struct ApiState {
     pub(crate) linked: Vec<wire::LinkedVersion>,
     pub(crate) documents: Option<Documents>,
     pub(crate) transform_package: &'static [(&'static str, &'static [u8])],
+    pub(crate) bodies: super::body_budget::BodyBudget,
     pub(crate) uploads: Semaphore,
     pub(crate) blobs: Semaphore,
     pub(crate) watch_turn: Arc<environment::channel::Mutex<()>>,
@@ -83,6 +86,7 @@ impl Api {
         Api {
             state: Arc::new(state),
             timings: None,
+            is_operator_request: false,
             view: None,
         }
     }
@@ -92,6 +96,7 @@ impl Api {
         Api {
             state: self.state.clone(),
             timings: Some(timings),
+            is_operator_request: false,
             view: None,
         }
     }

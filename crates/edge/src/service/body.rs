@@ -1,4 +1,6 @@
-//! Buffering of request bodies, with size and time limits.
+//! Buffering of request bodies, with limits on size, time and memory.
+
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -10,8 +12,16 @@ use http_body_util::BodyExt;
 use kafka::compression::{self, Budget};
 
 use super::Api;
+use super::body_budget::{Charge, Pool};
 use crate::codes::ApiError;
 use crate::limits;
+
+/// The size up to which a body is not charged. The connection's own buffer is larger.
+const UNCHARGED_BYTES: usize = 8 << 10;
+/// The declared size up to which a body uses the reserve.
+const SMALL_BODY_BYTES: usize = 64 << 10;
+/// The time without enough progress after which an upload ends, if others wait for its memory.
+const CONTENDED_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The options for reading a request body.
 #[derive(Debug, Clone, Copy)]
@@ -41,40 +51,36 @@ pub(crate) async fn read(
         return Err(too_large(what, bytes_max));
     }
     let is_gzip = is_gzip_encoded(headers)?;
+    let is_bulk = bytes_max > limits::DOCUMENT_BODY_BYTES_MAX
+        && !api.is_operator_request
+        && declared.is_none_or(|bytes| bytes > SMALL_BODY_BYTES);
+    let pool = if is_bulk { &api.bodies.bulk } else { &api.bodies.reserve };
     let mut arrived = BodyBuffer::default();
-    let mut before = 0;
-    let ended = loop {
-        // A small body usually arrives with the request's head, and then needs no timer.
-        if before == 0
-            && let Some(ended) = arrived.collect(&mut body, bytes_max).now_or_never()
-        {
-            break Ok(ended);
-        }
-        match timeout(environment, limits.body_time_max, arrived.collect(&mut body, bytes_max)).await {
-            // Extend the timeout as long as a slow client makes enough progress.
-            Err(_) if arrived.bytes() - before >= limits::BODY_BYTES_MIN => before = arrived.bytes(),
-            ended => break ended,
-        }
-    };
+    let ended = arrived.receive(api, &mut body, bytes_max, pool).await;
     match ended {
         // No accepted format starts with the gzip magic bytes, so a gzip body can be detected without
         // `Content-Encoding`.
-        Ok(Ok(())) => match arrived.into_bytes() {
+        Ok(()) => match arrived.into_bytes() {
             bytes if is_gzip || (!as_is && bytes.starts_with(&GZIP_MAGIC)) => {
                 decompress(api, bytes, bytes_max, what).await
             }
             bytes => Ok(bytes),
         },
-        Ok(Err(BodyError::Broken(reason))) => Err(ApiError::malformed(format!(
+        Err(BodyError::Broken(reason)) => Err(ApiError::malformed(format!(
             "the body could not be read: {reason}; the request had no effect"
         ))),
-        Ok(Err(BodyError::TooLarge(read))) => {
+        Err(BodyError::TooLarge(read)) => {
             // Drain the body, because closing a socket with unread data could make the client miss the error response.
             let rest = discard(&mut body, limits::DISCARD_BYTES_MAX.saturating_sub(read));
             let _ = timeout(environment, limits::DISCARD_TIME_MAX, rest).await;
             Err(too_large(what, bytes_max))
         }
-        Err(_) => Err(ApiError::malformed(format!(
+        Err(BodyError::NoMemory) => Err(no_memory()),
+        Err(BodyError::Displaced) => Err(ApiError::new(
+            Code::Overloaded,
+            "the body has stalled while other requests need its memory, so the request had no effect: send it again",
+        )),
+        Err(BodyError::Stalled) => Err(ApiError::malformed(format!(
             "the body did not arrive within {} s, so the request had no effect: send it again",
             limits.body_time_max.as_secs()
         ))),
@@ -105,26 +111,43 @@ fn is_gzip_encoded(headers: &HeaderMap) -> Result<bool, ApiError> {
 
 /// Decompresses on a worker thread. The output has the same size limit as an uncompressed body.
 async fn decompress(api: &Api, compressed: Bytes, bytes_max: usize, what: &str) -> Result<Bytes, ApiError> {
+    let mut charge = Charge::default();
+    let has_memory = charge.grow_to(bytes_max, &api.bodies.decompressed);
+    timeout(&api.environment, api.limits.body_time_max, has_memory)
+        .await
+        .map_err(|_| no_memory())?;
     let mut time_left = limits::DECOMPRESSION_TIME_MAX;
     let plain = api.workers.run_within(&mut time_left, move |is_expired| {
         compression::gunzip(&compressed, bytes_max, Budget::for_client(is_expired))
     });
-    plain.await.map(Bytes::from).map_err(|error| {
-        let (code, advice) = match error {
-            compression::Error::TooLarge(_) => return too_large(what, bytes_max),
-            compression::Error::TooManyMembers => (Code::TooLarge, ": compress it as one member"),
-            // A timeout can also mean that the node is short of CPU time, so the client may retry.
-            compression::Error::Expired => (Code::Overloaded, ": retry, or send it uncompressed"),
-            compression::Error::Corrupt(_) => (Code::Malformed, ""),
-        };
-        let reason = format!("the gzip body cannot be decompressed: {error}; the request had no effect{advice}");
-        ApiError::new(code, reason)
-    })
+    plain
+        .await
+        .map(|plain| charge.attach_to(plain.into()))
+        .map_err(|error| {
+            let (code, advice) = match error {
+                compression::Error::TooLarge(_) => return too_large(what, bytes_max),
+                compression::Error::TooManyMembers => (Code::TooLarge, ": compress it as one member"),
+                // A timeout can also mean that the node is short of CPU time, so the client may retry.
+                compression::Error::Expired => (Code::Overloaded, ": retry, or send it uncompressed"),
+                compression::Error::Corrupt(_) => (Code::Malformed, ""),
+            };
+            let reason = format!("the gzip body cannot be decompressed: {error}; the request had no effect{advice}");
+            ApiError::new(code, reason)
+        })
 }
 
 enum BodyError {
     Broken(String),
     TooLarge(usize),
+    Stalled,
+    /// The body has stalled briefly while others wait for memory.
+    Displaced,
+    NoMemory,
+}
+
+fn no_memory() -> ApiError {
+    let reason = "other requests use the memory for request bodies, so the request had no effect: send fewer at once";
+    ApiError::new(Code::Overloaded, reason)
 }
 
 /// The part of a body that has been received so far.
@@ -133,6 +156,9 @@ struct BodyBuffer {
     /// The first chunk. Most bodies have only one chunk, which then needs no copy.
     first: Bytes,
     joined: BytesMut,
+    charge: Charge,
+    /// Whether the next chunk is not read until there is memory for the previous one.
+    awaits_memory: bool,
 }
 
 impl BodyBuffer {
@@ -141,16 +167,56 @@ impl BodyBuffer {
     }
 
     fn into_bytes(self) -> Bytes {
-        if self.joined.is_empty() {
+        let bytes = if self.joined.is_empty() {
             self.first
         } else {
             self.joined.freeze()
+        };
+        self.charge.attach_to(bytes)
+    }
+
+    /// Reads the body for as long as it makes enough progress.
+    async fn receive(&mut self, api: &Api, body: &mut Body, bytes_max: usize, pool: &Pool) -> Result<(), BodyError> {
+        // A small body usually arrives with the request's head, and then needs no timer.
+        if let Some(ended) = self.collect(body, bytes_max, pool).now_or_never() {
+            return ended;
+        }
+        let interval = api.limits.body_time_max.min(CONTENDED_STALL_MAX);
+        let mut stalled = Duration::ZERO;
+        let mut before = 0;
+        loop {
+            let has_waited = self.awaits_memory;
+            if let Ok(ended) = timeout(&api.environment, interval, self.collect(body, bytes_max, pool)).await {
+                return ended;
+            }
+            stalled += interval;
+            if self.bytes() - before >= limits::BODY_BYTES_MIN {
+                before = self.bytes();
+                stalled = Duration::ZERO;
+            } else if stalled >= api.limits.body_time_max {
+                return Err(if self.awaits_memory {
+                    BodyError::NoMemory
+                } else {
+                    BodyError::Stalled
+                });
+            } else if !has_waited && !self.awaits_memory && self.bytes() > UNCHARGED_BYTES && pool.is_contended() {
+                return Err(BodyError::Displaced);
+            }
         }
     }
 
     /// Reads the rest of the body. This method is cancel-safe.
-    async fn collect(&mut self, body: &mut Body, bytes_max: usize) -> Result<(), BodyError> {
-        while let Some(frame) = body.frame().await {
+    async fn collect(&mut self, body: &mut Body, bytes_max: usize, pool: &Pool) -> Result<(), BodyError> {
+        loop {
+            if self.bytes() > UNCHARGED_BYTES {
+                self.awaits_memory = true;
+                let bytes = self.bytes();
+                self.charge.grow_to(bytes, pool).await;
+                self.awaits_memory = false;
+            }
+            let Some(frame) = body.frame().await else {
+                return Ok(());
+            };
             let frame = frame.map_err(|error| BodyError::Broken(error.to_string()))?;
             let Ok(data) = frame.into_data() else {
                 continue; // trailers
@@ -169,7 +235,6 @@ impl BodyBuffer {
             }
             self.joined.extend_from_slice(&data);
         }
-        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod api;
 pub(crate) mod body;
+pub(crate) mod body_budget;
 pub(crate) mod embedded;
 pub(crate) mod handler;
 pub(crate) mod layouts;

@@ -84,8 +84,12 @@ pub(crate) async fn open(
         .cluster
         .views()
         .ok_or_else(|| refused("this server stores no rows".to_owned()))?;
+    let principal = context.requester.caller.map(|caller| caller.name).unwrap_or_default();
     let (opened, mut view) = (
-        views.open().await.map_err(|error| refused(error.to_string()))?,
+        views
+            .open(principal)
+            .await
+            .map_err(|error| refused(error.to_string()))?,
         ReadView::default(),
     );
     (view.view, view.index) = (

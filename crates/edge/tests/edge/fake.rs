@@ -437,7 +437,11 @@ impl Commands for Fake {
         })
     }
 
-    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+    fn submit_batch<'a>(
+        &'a self,
+        _: machine::ConnectionId,
+        requests: &'a [Request],
+    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
         let responses = requests.iter().map(|request| self.submit(request.clone()));
         let responses = futures::future::join_all(responses);
         Box::pin(async move { responses.await.into_iter().collect() })
@@ -464,6 +468,15 @@ impl Commands for Fake {
             })
         };
         requests.into_iter().map(&mut response).collect()
+    }
+
+    fn propose_in(
+        &self,
+        _: machine::LeaderTerm,
+        body: Body,
+    ) -> Result<Pending<'_, Result<Decision, SubmitError>>, SubmitError> {
+        let decision = self.decide(body)?;
+        Ok(Box::pin(async { Ok(decision) }))
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {

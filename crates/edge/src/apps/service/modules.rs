@@ -149,7 +149,8 @@ async fn propose_chunks(
             decision @ (Decision::SessionOpened { .. }
             | Decision::Planned(_)
             | Decision::Registered(_)
-            | Decision::Completed(_)) => {
+            | Decision::Completed(_)
+            | Decision::Deferred { .. }) => {
                 return Ok(Err(codes::unexpected(&decision)));
             }
         }

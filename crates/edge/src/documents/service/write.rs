@@ -79,8 +79,14 @@ async fn is_retry(api: &Api, context: &RequestContext) -> Result<bool, ApiError>
     let Some(key) = context.request_key()? else {
         return Ok(false);
     };
-    let id = machine::request_keys::key_id(context.requester.caller.as_ref(), &key);
-    let found = api.read(Read::RequestKey { id }, Consistency::Linearizable).await?;
+    let caller = context.requester.caller.as_ref();
+    let (id, holder) = (
+        machine::request_keys::key_id(caller, &key),
+        machine::request_keys::key_holder(caller),
+    );
+    let found = api
+        .read(Read::RequestKey { id, holder }, Consistency::Linearizable)
+        .await?;
     Ok(matches!(found.value, ReadValue::Document(Some(_))))
 }
 
