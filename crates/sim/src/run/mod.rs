@@ -16,6 +16,7 @@ mod members;
 mod milestones;
 mod recovery;
 mod replay_check;
+mod round_trips;
 mod shows;
 mod tiering;
 mod triggers;

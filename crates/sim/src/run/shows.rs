@@ -94,6 +94,7 @@ impl Run {
                 }
             }
             Topic::Command(limit) => self.show_command(*limit)?,
+            Topic::RoundTrips(round_trip) => self.show_round_trips(*round_trip)?,
             Topic::FullQuorum => self.show_full_quorum()?,
             Topic::OnlyCopy => self.show_only_copy()?,
             Topic::Backup => self.show_backup()?,

@@ -151,6 +151,8 @@ pub enum Topic {
     Verdict,
     /// Checks that a command succeeds within this time.
     Command(Nanos),
+    /// Checks the latency of concurrent commands and reads, given the round trip between the nodes.
+    RoundTrips(Nanos),
     /// Checks that a command fails at once with `disk_full`, and that a trim succeeds.
     FullQuorum,
     /// Checks that the node of [`Action::OnlyCopy`] stops serving, and keeps its entries.

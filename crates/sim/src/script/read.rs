@@ -338,6 +338,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["backup"] => Topic::Backup,
         ["tiering"] => Topic::Tiering,
         ["command", limit] => Topic::Command(seconds(limit)?),
+        ["round-trips", time] => Topic::RoundTrips(seconds(time)?),
         ["full-quorum"] => Topic::FullQuorum,
         ["only-copy"] => Topic::OnlyCopy,
         ["verdict"] => Topic::Verdict,

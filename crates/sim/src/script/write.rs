@@ -52,6 +52,7 @@ impl fmt::Display for Topic {
             Topic::Backup => out.write_str("backup"),
             Topic::Tiering => out.write_str("tiering"),
             Topic::Command(limit) => write!(out, "command {}", Seconds(*limit)),
+            Topic::RoundTrips(time) => write!(out, "round-trips {}", Seconds(*time)),
             Topic::FullQuorum => out.write_str("full-quorum"),
             Topic::OnlyCopy => out.write_str("only-copy"),
             Topic::Verdict => out.write_str("verdict"),

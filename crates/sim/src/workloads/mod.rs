@@ -3,6 +3,7 @@
 //! A workload is one task on a client machine. It uses only the public protocols, retries through faults, and returns a
 //! [`Finding`] as soon as a response violates an invariant. When asked to stop, it makes its final checks and returns.
 
+mod budgets;
 pub mod calls;
 mod context;
 mod documents;
@@ -73,11 +74,13 @@ pub enum Workload {
     WitnessWithTopics,
     /// Like `Witness`, with Kafka transactions that may be lost, but only whole.
     WitnessWithTransactions,
+    /// Batches of commands that exceed their fuel budget.
+    Budgets,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 18] = [
+    pub const ALL: [Workload; 19] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -96,6 +99,7 @@ impl Workload {
         Workload::Witness,
         Workload::WitnessWithTopics,
         Workload::WitnessWithTransactions,
+        Workload::Budgets,
     ];
 
     /// Returns whether the workload belongs to the combined suite, which has no other applications.
@@ -109,12 +113,13 @@ impl Workload {
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
     /// copy topics, and a switch is rejected while a collection's rules change. The expiry workload assumes a single log
-    /// time, and the reverts and releases workloads upgrade only one cluster.
+    /// time, and the budgets, reverts and releases workloads upgrade only one cluster.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
         !matches!(
             self,
             Workload::Kafka
+                | Workload::Budgets
                 | Workload::Indexes
                 | Workload::Expiry
                 | Workload::KafkaRecovery
@@ -131,6 +136,7 @@ impl Workload {
         matches!(
             self,
             Workload::Kafka
+                | Workload::Budgets
                 | Workload::Migration
                 | Workload::KafkaRecovery
                 | Workload::KafkaImport
@@ -159,6 +165,7 @@ impl Workload {
     pub fn name(self) -> &'static str {
         match self {
             Workload::Kafka => "kafka",
+            Workload::Budgets => "budgets",
             Workload::Tokens => "tokens",
             Workload::Documents => "documents",
             Workload::Timers => "timers",
@@ -185,7 +192,7 @@ impl Workload {
         match self {
             Workload::Kafka => Feature::Topics,
             Workload::Tokens => Feature::Access,
-            Workload::Documents | Workload::Indexes => Feature::Config,
+            Workload::Documents | Workload::Indexes | Workload::Budgets => Feature::Config,
             Workload::Timers => Feature::Timers,
             Workload::Expiry => Feature::HiddenExpiredRows,
             Workload::Migration => Feature::VerifiedMigrations,
@@ -204,6 +211,7 @@ impl Workload {
         context.wait_for(self.feature()).await;
         match self {
             Workload::Kafka => kafka::run(context).await,
+            Workload::Budgets => budgets::run(context).await,
             Workload::Tokens => tokens::run(context).await,
             Workload::Documents => documents::run(context).await,
             Workload::Timers => timers::run(context).await,
