@@ -273,6 +273,7 @@ export const s = {
     const toJSON = () => ({ ...inputSchema(standard), $schema: undefined });
     const refinement = (value: unknown, isWritten: boolean) =>
       isWritten ? readBack(value, validate) : validate(value);
+    librarySchemas.push({ validate, toJSON });
     const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
     return new Schema(define("standard", [inner], [], refinement), toJSON, {
       ...inner,
@@ -296,6 +297,9 @@ function inputSchema({ jsonSchema }: StandardSchema<unknown>["~standard"]): Json
 }
 
 type Validate = (value: unknown) => string | [unknown];
+
+/** The arguments of `s.standard` so far. */
+export const librarySchemas: { validate: Validate; toJSON: () => JsonSchema }[] = [];
 
 function acceptsUndefined(validate: Validate): boolean {
   try {

@@ -5,6 +5,8 @@ import { test } from "node:test";
 import { MemoryHost } from "seachange-sdk/testing";
 
 import { BINARY } from "../../../testing/harness/typescript/process.js";
+import { describeFuel } from "../src/build/fuel.js";
+import { buildModule } from "../src/build/snapshot.js";
 import * as app from "./fixture/app.js";
 
 process.env["SEACHANGE_METER"] = BINARY;
@@ -22,4 +24,14 @@ test("call depth is limited", () => {
     host.query(app.inspect, `(function down(n) { return n && 1 + down(n - 1) })(${levels})`);
   assert.throws(() => down(1000), /depth_exhausted/);
   assert.equal(down(100), 100);
+});
+
+test("the build warms schema libraries", () => {
+  const fuel = (entry: string) => {
+    const { module, description } = buildModule(import.meta.dirname, entry);
+    const lines = describeFuel(module, description).slice(1);
+    return lines.map((line) => Number(/: ([\d,]+)$/.exec(line)?.[1]?.replaceAll(",", "")));
+  };
+  const [warmed = NaN, cold = NaN] = fuel("fixture/warmed.ts");
+  assert.ok(2 * warmed < cold, `${warmed} and ${cold}`);
 });

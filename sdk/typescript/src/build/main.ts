@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node
 import { dirname, join } from "node:path";
 
 import { BuildError } from "./error.js";
+import { describeFuel } from "./fuel.js";
 import { GENERATED, generateFiles } from "./manifest.js";
 import { buildModule, DEFAULT_ENTRY } from "./snapshot.js";
 
@@ -27,6 +28,7 @@ function build(entry = DEFAULT_ENTRY, directory = "."): void {
   else rmSync(licenseFile, { force: true });
   const size = (bytes: number) => `${Math.round(bytes / 1024)} KiB`;
   console.log(`${description.name}.wasm has ${size(module.length)}, and resets ${size(stateBytes)} before each call`);
+  for (const line of describeFuel(module, description)) console.log(line);
 }
 
 try {

@@ -6,6 +6,7 @@ import { bundle } from "./bundle.js";
 import { BuildError } from "./error.js";
 import { compile, Instance, Trap, type CompiledModule } from "./instance.js";
 import { parseJson } from "./json.js";
+import { samplesOf } from "./samples.js";
 import { dataAddresses, withMemory } from "./sections.js";
 
 export const DEFAULT_ENTRY = "src/app.ts";
@@ -38,7 +39,9 @@ function stage(instance: Instance, bytes: Uint8Array): number {
   return address;
 }
 
-function snapshot(script: Uint8Array, sourceMap: Uint8Array): Omit<Built, "licenses"> {
+type Snapshot = Omit<Built, "licenses">;
+
+function snapshot(script: Uint8Array, sourceMap: Uint8Array): Snapshot {
   const runtime = readFileSync(new URL("../../runtime/runtime.wasm", import.meta.url));
   const compiled = compile(runtime);
   const compiler = start(compiled);
@@ -59,6 +62,31 @@ function snapshot(script: Uint8Array, sourceMap: Uint8Array): Omit<Built, "licen
   return { module, description, log, stateBytes: Number(instance.call("build_snapshot_bytes")) };
 }
 
+/** Builds the module again, after its top level has validated samples with the schemas of other libraries. */
+function warm(cold: Snapshot, script: string, sourceMap: Uint8Array): Snapshot {
+  const samples = cold.description.libraries.map(samplesOf);
+  let [best, accepted] = [cold, samples.map((): string[] => [])];
+  // A refinement that uses the clock or a table traps at the top level. The other schemas are found by bisection.
+  const add = (start: number, end: number): void => {
+    const tried = accepted.map((known, position) =>
+      position >= start && position < end ? (samples[position] ?? []) : known,
+    );
+    try {
+      const text = `${script}\nfunction seachangeSamples() { return ${JSON.stringify(tried)}; }`;
+      const built = snapshot(Buffer.from(text), sourceMap);
+      if (built.module.length <= MODULE_BYTES_MAX) [best, accepted] = [built, tried];
+    } catch (error) {
+      if (!(error instanceof Trap)) throw error;
+      const middle = (start + end) >> 1;
+      if (middle === start) return;
+      add(start, middle);
+      add(middle, end);
+    }
+  };
+  if (samples.length > 0) add(0, samples.length);
+  return { ...cold, module: best.module, stateBytes: best.stateBytes };
+}
+
 /** Builds the application whose entry file, relative to the project's directory, exports it. */
 export function buildModule(project: string, entry: string): Built {
   const { script, sourceMap, licenses } = bundle(realpathSync(project), entry);
@@ -76,5 +104,5 @@ export function buildModule(project: string, entry: string): Built {
         "Import fewer packages, and move large constants into a table.",
     );
   }
-  return { ...built, licenses };
+  return { ...warm(built, script, sourceMap), licenses };
 }

@@ -8,6 +8,7 @@ import { ANYTHING, type Schema } from "../schema.js";
 import type { Conversion, Table } from "../table.js";
 import { describe } from "./describe.js";
 import { wellFormed } from "./text.js";
+import { warmLibraries } from "./warm.js";
 
 function refusePayload(problem: string): never {
   throw new Refusal("malformed", `the payload does not match its schema: ${problem}`);
@@ -72,6 +73,7 @@ export function serve(app: Required<Application>): void {
   const queries = new Map(app.queries.map((query) => [query.name, query]));
   const links = new Map(app.tables.map((table) => [table.name, linksOf(table)]));
   const tables = new Map(app.tables.map((table) => [table.name, table]));
+  warmLibraries();
   native.serve({
     // These two functions share no code, because a call costs time and one level of the limited call depth.
     apply(name, version) {

@@ -53,6 +53,8 @@ export interface Entry {
 export class Guest {
   /** The lines that the application has logged. */
   readonly log: string[] = [];
+  /** The fuel of the last call, without the fixed cost of host functions. It is 0 unless the module is instrumented. */
+  fuel = 0;
   readonly #module: CompiledModule;
   readonly #app: Description;
   readonly #store: Store;
@@ -86,6 +88,7 @@ export class Guest {
       throw error;
     } finally {
       this.log.push(...instance.log());
+      this.fuel = instance.fuelUsed;
     }
     if (output.length > 1 + DOCUMENT_BYTES_MAX) throw new Trap("the reply exceeds 1 MiB");
     if (output[0] === 0) return output.subarray(1);

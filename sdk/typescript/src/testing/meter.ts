@@ -16,9 +16,15 @@ export function instrument(module: Uint8Array): Uint8Array {
 export class MeteredInstance extends Instance {
   readonly #fuel = this.exports["seachange:budget"] as { value: bigint } | undefined;
   readonly #depth = this.exports["seachange:depth"] as { value: number } | undefined;
+  #fuelAtTrap: number | undefined;
 
   refuel(): void {
     if (this.#fuel) this.#fuel.value = FUEL_MAX;
+  }
+
+  /** The fuel that was used since `refuel`. */
+  get fuelUsed(): number {
+    return this.#fuelAtTrap ?? Number(FUEL_MAX - (this.#fuel?.value ?? FUEL_MAX));
   }
 
   /** Deducts the cost of a host function that is known only after the call. */
@@ -40,6 +46,7 @@ export class MeteredInstance extends Instance {
       depth.value < 0
         ? "depth_exhausted: the calls are nested too deeply"
         : "fuel_exhausted: the handler used up its fuel";
+    this.#fuelAtTrap = Math.min(this.fuelUsed, Number(FUEL_MAX));
     [fuel.value, depth.value] = [FUEL_MAX, DEPTH_MAX];
     try {
       super.call("seachange_trap_position");

@@ -91,7 +91,7 @@ impl Language {
 pub fn run(command: &str, directory: &Path, remedy: &str) -> Result<(), CliError> {
     let mut shell = Command::new("sh");
     shell.args(["-c", command]).current_dir(directory);
-    // The TypeScript test host runs `app instrument`.
+    // The TypeScript build and test host run `app instrument`.
     shell.envs(std::env::current_exe().map(|binary| ("SEACHANGE_METER", binary)));
     let status = shell.stdout(std::io::stderr()).status();
     let status = status.map_err(|error| CliError::failed(format!("cannot run {command:?}: {error}"), ""))?;

@@ -1,0 +1,30 @@
+// Lets schema libraries do their first-use work before the heap is saved. Otherwise, every call would repeat it.
+import { ANYTHING, librarySchemas, type JsonSchema } from "../schema.js";
+
+/** The build appends this function to the bundle. It returns JSON samples for each of `librarySchemas`. */
+declare const seachangeSamples: (() => string[][]) | undefined;
+
+export function warmLibraries(): void {
+  if (typeof seachangeSamples !== "function") return;
+  for (const [position, samples] of seachangeSamples().entries()) {
+    for (const sample of samples) {
+      try {
+        librarySchemas[position]?.validate(ANYTHING.parse(sample));
+      } catch {
+        // A refinement may assume that its value is valid.
+      }
+    }
+  }
+}
+
+export function describeLibraries(): JsonSchema[] {
+  return librarySchemas.map(({ toJSON }) => {
+    try {
+      const schema = toJSON();
+      ANYTHING.stringify(schema);
+      return schema;
+    } catch {
+      return {};
+    }
+  });
+}
