@@ -107,6 +107,18 @@ impl Process {
         self.command.args(arguments);
     }
 
+    /// Sets an environment variable of the command, for its next start.
+    pub fn set_variable(&mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) {
+        self.command.env(name, value);
+    }
+
+    /// Stops the process with SIGTERM, and waits until it has exited.
+    pub fn terminate(&mut self) -> anyhow::Result<()> {
+        output(Command::new("kill").arg(self.id().to_string()))?;
+        self.child.wait()?;
+        Ok(())
+    }
+
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();

@@ -39,7 +39,19 @@ pub async fn compare(
     title: &str,
     measure: impl AsyncFn(&Binary) -> anyhow::Result<Figures>,
 ) -> anyhow::Result<()> {
+    let no_peer = None::<(&str, fn() -> std::future::Ready<anyhow::Result<Figures>>)>;
+    compare_with(arguments, title, measure, no_peer).await
+}
+
+/// Like [`compare`], with a last column for another system, which is measured at the end of each round.
+pub async fn compare_with(
+    arguments: &Arguments,
+    title: &str,
+    measure: impl AsyncFn(&Binary) -> anyhow::Result<Figures>,
+    peer: Option<(&str, impl AsyncFn() -> anyhow::Result<Figures>)>,
+) -> anyhow::Result<()> {
     let binaries = arguments.binaries.binaries()?;
+    let mut of_peer = Figures::default();
     let mut columns: Vec<_> = binaries
         .iter()
         .map(|binary| (binary.name.as_str(), Figures::default()))
@@ -62,7 +74,12 @@ pub async fn compare(
                 column.0.extend(figures.0);
             }
         }
+        if let Some((name, measure)) = &peer {
+            let figures = measure().await.with_context(|| format!("{title}: measuring {name}"))?;
+            of_peer.0.extend(figures.0);
+        }
     }
+    columns.extend(peer.map(|(name, _)| (name, of_peer)));
     print!("\n{}", table(title, &columns));
     Ok(())
 }

@@ -5,7 +5,9 @@ mod applications;
 mod background;
 mod backup;
 mod capacity;
+mod cold_reads;
 mod comparison;
+mod distance;
 mod documents;
 mod failover;
 pub mod fill;
@@ -13,6 +15,7 @@ mod large_state;
 mod learner;
 mod log;
 pub mod loopback;
+mod neighbour;
 mod network;
 mod queue;
 mod restart;
@@ -22,6 +25,7 @@ mod stages;
 mod streams;
 mod tail;
 mod throughput;
+mod typescript;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -72,6 +76,16 @@ enum Benchmark {
     Stages,
     /// Latency and throughput with a delay between nodes; needs root and vde-wirefilter
     Network,
+    /// Writes and reads beside etcd, with a relay that delays the links between nodes
+    Distance,
+    /// Kafka producers and transactions with 200 ms between nodes
+    DistantKafka,
+    /// One application's commands beside another one's long queries and endless commands
+    Neighbour,
+    /// Transfers of rows that are not cached, with slow disk reads; needs cc
+    ColdReads,
+    /// The ledger in Rust, in TypeScript and with Zod; needs npm
+    Typescript,
     /// Sustained writes of 256 bytes, 1 in flight
     #[value(name = "writes-1")]
     Writes1,
@@ -167,6 +181,8 @@ pub struct Arguments {
     #[command(flatten)]
     network: network::Network,
     #[command(flatten)]
+    distance: distance::Distance,
+    #[command(flatten)]
     scans: scans::Scans,
     #[command(flatten)]
     space: space::Space,
@@ -196,6 +212,11 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Benchmark::Learner => learner::run(arguments).await?,
             Benchmark::Stages => stages::run(arguments).await?,
             Benchmark::Network => network::run()?,
+            Benchmark::Distance => distance::run(arguments).await?,
+            Benchmark::DistantKafka => distance::run_kafka(arguments).await?,
+            Benchmark::Neighbour => neighbour::run(arguments).await?,
+            Benchmark::ColdReads => cold_reads::run(arguments).await?,
+            Benchmark::Typescript => typescript::run(arguments).await?,
             Benchmark::Writes1 => throughput::run(arguments, WRITE_BYTES, 1).await?,
             Benchmark::Writes64 => throughput::run(arguments, WRITE_BYTES, 64).await?,
             Benchmark::Writes1024 => throughput::run(arguments, WRITE_BYTES, 1024).await?,

@@ -3,34 +3,34 @@ use std::path::Path;
 use anyhow::Context;
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, KvClient, TlsOptions};
 
-use super::{Address, Programs, Tls, command};
-use crate::processes::{Process, free_ports, until};
+use super::{Address, Programs, Site, Tls, command};
+use crate::processes::{Process, until};
 
 pub async fn start(
     programs: &Programs,
     place: &Path,
     nodes: &mut Vec<Process>,
+    sites: &[Site],
     tls: Option<&Tls>,
 ) -> anyhow::Result<Address> {
-    let ports = free_ports(6)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
-    let members: Vec<String> = (0..3)
-        .map(|number| format!("n{number}={}", url(ports[number + 3])))
-        .collect();
-    for number in 0..3 {
+    let url = |address: &str| format!("{scheme}://{address}");
+    let advertised = |site: &Site| url(site.advertised_peer.as_ref().unwrap_or(&site.peer));
+    let member = |(number, site)| format!("n{number}={}", advertised(site));
+    let members: Vec<String> = sites.iter().enumerate().map(member).collect();
+    for (number, site) in sites.iter().enumerate() {
         let mut serve = command(programs, &programs.etcd);
         serve
             .args(["--name", &format!("n{number}"), "--data-dir"])
             .arg(place.join(number.to_string()));
         serve.args([
             "--listen-client-urls",
-            &url(ports[number]),
+            &url(&site.http),
             "--advertise-client-urls",
-            &url(ports[number]),
+            &url(&site.http),
         ]);
-        serve.args(["--listen-peer-urls", &url(ports[number + 3])]);
-        serve.args(["--initial-advertise-peer-urls", &url(ports[number + 3])]);
+        serve.args(["--listen-peer-urls", &url(&site.peer)]);
+        serve.args(["--initial-advertise-peer-urls", &advertised(site)]);
         serve.args([
             "--initial-cluster",
             &members.join(","),
@@ -54,7 +54,7 @@ pub async fn start(
         }
         nodes.push(Process::start(serve, &place.join(format!("{number}.log")))?);
     }
-    let all: Vec<String> = ports[..3].iter().map(|port| url(*port)).collect();
+    let all: Vec<String> = sites.iter().map(|site| url(&site.http)).collect();
     until("etcd", async || {
         let mut client = Client::connect(&all, tls.map(options).transpose()?).await?;
         client.put("ready", "yes", None).await?;

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::growth::loopback;
 
-const TOPIC: &str = "bench";
+pub const TOPIC: &str = "bench";
 /// The fetch size per partition. It is the default of Kafka consumers.
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -64,7 +64,7 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn call<C: Call>(&self, request: C) -> anyhow::Result<C::Response> {
+    pub async fn call<C: Call>(&self, request: C) -> anyhow::Result<C::Response> {
         let (answer, answered) = oneshot::channel();
         self.0.send((kafka::frame(0, &request), answer))?;
         Ok(kafka::response::<C>(answered.await?)?.1)

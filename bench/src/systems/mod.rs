@@ -144,11 +144,16 @@ impl System {
 
     /// Starts three servers on empty directories under `place`.
     pub async fn start(self, programs: &Programs, place: &Path) -> anyhow::Result<Cluster> {
+        self.start_at(programs, place, &Site::on_loopback(NODES)?).await
+    }
+
+    /// Like [`System::start`], with given addresses for Seachange and etcd.
+    pub async fn start_at(self, programs: &Programs, place: &Path, sites: &[Site]) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| match self {
             System::Seachange | System::SeachangeTls | System::SeachangeKafka | System::SeachangeHttp => {
-                seachange::start(programs, place, nodes, &Site::on_loopback(NODES)?, tls).await
+                seachange::start(programs, place, nodes, sites, tls).await
             }
-            System::Etcd | System::EtcdTls | System::EtcdHttp => etcd::start(programs, place, nodes, tls).await,
+            System::Etcd | System::EtcdTls | System::EtcdHttp => etcd::start(programs, place, nodes, sites, tls).await,
             System::NatsSync => nats::start(programs, place, nodes, true).await,
             System::Nats => nats::start(programs, place, nodes, false).await,
             System::Postgres => postgres::start(programs, place, nodes).await,

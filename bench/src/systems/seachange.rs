@@ -28,6 +28,8 @@ pub struct Connection {
 pub struct Site {
     pub http: String,
     pub peer: String,
+    /// The address at which other nodes reach `peer`, if it differs.
+    pub advertised_peer: Option<String>,
     pub kafka: Option<String>,
     /// The process in whose network namespace the node runs, if not in the benchmark's.
     pub namespace_of: Option<u32>,
@@ -40,6 +42,7 @@ impl Site {
         let site = |ports: &[u16]| Site {
             http: address(ports[0]),
             peer: address(ports[1]),
+            advertised_peer: None,
             kafka: Some(address(ports[2])),
             namespace_of: None,
         };
@@ -69,6 +72,9 @@ impl Site {
             "--peer",
             &self.peer,
         ]);
+        if let Some(advertised) = &self.advertised_peer {
+            serve.args(["--advertise-peer", advertised]);
+        }
         if let Some(kafka) = &self.kafka {
             serve.args(["--kafka", kafka]);
         }

@@ -42,6 +42,7 @@ impl Topology {
         let site = |(node, holder): (usize, &Process)| Site {
             http: format!("{}:7070", client_address(node)),
             peer: format!("{}:7071", peer_address(node)),
+            advertised_peer: None,
             kafka: None,
             namespace_of: Some(holder.id()),
         };
