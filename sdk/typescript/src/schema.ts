@@ -261,9 +261,9 @@ export const s = {
 
   /**
    * A schema of a library that implements Standard Schema, such as Zod. A value can be written only if the schema
-   * would read it back unchanged.
+   * would read it back unchanged. Unless `warm` is false, the build validates samples with it.
    */
-  standard<T>(schema: StandardSchema<T>): Schema<T> {
+  standard<T>(schema: StandardSchema<T>, { warm = true } = {}): Schema<T> {
     const standard = schema["~standard"];
     const validate = (value: unknown): string | [T] => {
       const result = standard.validate(value);
@@ -273,7 +273,7 @@ export const s = {
     const toJSON = () => ({ ...inputSchema(standard), $schema: undefined });
     const refinement = (value: unknown, isWritten: boolean) =>
       isWritten ? readBack(value, validate) : validate(value);
-    librarySchemas.push({ validate, toJSON });
+    if (warm) librarySchemas.push({ validate, toJSON });
     const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
     return new Schema(define("standard", [inner], [], refinement), toJSON, {
       ...inner,

@@ -32,6 +32,7 @@ test("the build warms schema libraries", () => {
     const lines = describeFuel(module, description).slice(1);
     return lines.map((line) => Number(/: ([\d,]+)$/.exec(line)?.[1]?.replaceAll(",", "")));
   };
-  const [warmed = NaN, cold = NaN] = fuel("fixture/warmed.ts");
+  const [warmed = NaN, cold = NaN, named = NaN] = fuel("fixture/warmed.ts");
   assert.ok(2 * warmed < cold, `${warmed} and ${cold}`);
+  assert.ok(named > 0, "the sample is refused");
 });

@@ -27,12 +27,13 @@ function numberOf(value: unknown): number | undefined {
 }
 
 class Sampler {
+  readonly root: JsonSchema;
+  readonly variant: number;
   #values = 0;
 
-  constructor(
-    readonly root: JsonSchema,
-    readonly variant: number,
-  ) {}
+  constructor(root: JsonSchema, variant: number) {
+    [this.root, this.variant] = [root, variant];
+  }
 
   sample(schema: unknown, depth: number): Json {
     if (!isSchema(schema) || depth > DEPTH_MAX || ++this.#values > VALUES_MAX) return null;

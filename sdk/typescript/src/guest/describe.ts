@@ -3,7 +3,6 @@ import type { Cast } from "../handler.js";
 import { ANYTHING, INCOMPLETE, type JsonSchema, type Schema } from "../schema.js";
 import type { Step } from "../step.js";
 import type { Conversion, Index } from "../table.js";
-import { describeLibraries } from "./warm.js";
 
 interface Operation {
   name: string;
@@ -35,8 +34,6 @@ export interface Description {
   moves: Move[];
   steps: Omit<Step, "run">[];
   expectedDifferences: ExpectedDifference[];
-  /** The schemas of other libraries that the top level has passed to `s.standard`. */
-  libraries: JsonSchema[];
 }
 
 function operation({
@@ -79,7 +76,6 @@ export function describe(app: Required<Application>): Description {
       return { ...operation(command), version, internal, upcasts };
     }),
     queries: app.queries.map(operation),
-    libraries: describeLibraries(),
     steps: app.steps.map(({ name, from, to, reads }) => ({ name, from, to, reads })),
     tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], chain, indexes = {} } }) => {
       return {

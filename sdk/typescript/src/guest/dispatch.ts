@@ -8,7 +8,7 @@ import { ANYTHING, type Schema } from "../schema.js";
 import type { Conversion, Table } from "../table.js";
 import { describe } from "./describe.js";
 import { wellFormed } from "./text.js";
-import { warmLibraries } from "./warm.js";
+import { describeLibraries, warmLibraries } from "./warm.js";
 
 function refusePayload(problem: string): never {
   throw new Refusal("malformed", `the payload does not match its schema: ${problem}`);
@@ -56,6 +56,8 @@ function migrate(links: Link[] | undefined, name: string, from: number, to: numb
 
 /** The host calls the functions of a step as the queries `NAME/up` and `NAME/down`. */
 function runStep(app: Required<Application>, query: string): void {
+  // The build sends this query. No application can declare its name.
+  if (query === "/libraries") return native.output(ANYTHING.handle, describeLibraries());
   const [name, direction] = query.split("/");
   const step = app.steps.find((step) => step.name === name);
   if (step && (direction === "up" || direction === "down")) return step.run(direction);

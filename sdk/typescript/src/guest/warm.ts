@@ -8,12 +8,18 @@ export function warmLibraries(): void {
   if (typeof seachangeSamples !== "function") return;
   for (const [position, samples] of seachangeSamples().entries()) {
     for (const sample of samples) {
-      try {
-        librarySchemas[position]?.validate(ANYTHING.parse(sample));
-      } catch {
-        // A refinement may assume that its value is valid.
-      }
+      // The build then omits this schema's samples.
+      if (resultOf(position, sample) !== resultOf(position, sample)) throw new Error("a refinement has side effects");
     }
+  }
+}
+
+function resultOf(position: number, sample: string): string {
+  try {
+    return ANYTHING.stringify(librarySchemas[position]?.validate(ANYTHING.parse(sample)));
+  } catch {
+    // A refinement may assume that its value is valid, and a result need not be JSON.
+    return "";
   }
 }
 
