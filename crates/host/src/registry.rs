@@ -39,6 +39,13 @@ pub(crate) enum Ready {
 }
 
 impl Registry {
+    /// Returns whether the process has enough address space for many threads that run modules.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_address_space(&self) -> bool {
+        wasm::has_address_space()
+    }
+
     /// Creates a registry with the given native applications and no modules. If two have the same name and version, the
     /// later one wins.
     #[must_use]

@@ -105,14 +105,14 @@ pub use ports::activity::{CommandRun, CommandSummary, LoggedLine, RecentCommands
 pub use ports::calls::{CallAttempts, CallOverview, OldestCall};
 pub use ports::stop::Stop;
 pub use ports::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupJob, BackupJobs, BackupStatus, BatchPage,
-    Call, CallError, CallOutcome, ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, CommandCounts,
-    Commands, ConnectionId, Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks, Event, EventPage,
-    EventView, ExpectedLayout, Fetched, Forwarding, LeaderTerm, LeaderWait, LeaderWaitKind, LossyDocument,
-    MemberStatus, Misuse, NotReady, Overview, Pair, PeerReport, Pending, Prefetch, Problem, ProblemKind, Read,
-    ReadError, ReadResponse, ReadValue, ReadView, ReadViews, Reads, Rehearser, Role, RowSummary, Scanned, Schedule,
-    SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus, Streams,
-    SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial, TrialResult,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupJob, BackupJobs, BackupStatus, BatchError,
+    BatchPage, Call, CallError, CallOutcome, ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster,
+    CommandCounts, Commands, ConnectionId, Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks,
+    Event, EventPage, EventView, ExpectedLayout, Fetched, Forwarding, LeaderTerm, LeaderWait, LeaderWaitKind,
+    LossyDocument, MemberStatus, Misuse, NotReady, Overview, Pair, PeerReport, Pending, Prefetch, Problem, ProblemKind,
+    Read, ReadError, ReadResponse, ReadValue, ReadView, ReadViews, Reads, Rehearser, Role, RowSummary, Scanned,
+    Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus,
+    Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial, TrialResult,
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{

@@ -205,8 +205,7 @@ async fn assemble_in_group(
         endpoints: binary.endpoints.unwrap_or(endpoints),
         ..node_config(config, options, addresses, &registry, binary.level_max, &probes)
     };
-    let open_state = move |directory: &Path| state(directory);
-    let started = Node::start(node_config, environment.clone(), open_state, peer).await;
+    let started = Node::start(node_config, environment.clone(), move |at: &Path| state(at), peer).await;
     let (http, node) = (probes.finish().await, started?);
     let auth = match auth_options(config, &environment, &tls, jwts) {
         Ok(auth) => auth,

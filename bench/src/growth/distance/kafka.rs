@@ -49,12 +49,11 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
         }
     };
     let mut figures = Figures::default();
-    if let Either::Left((round_trips, _)) = select(Box::pin(transactions(&transactional)), Box::pin(light_load)).await {
-        figures.add(
-            "round trips per transaction, beside 100 records per second",
-            round_trips?,
-        );
-    }
+    let Either::Left((round_trips, _)) = select(Box::pin(transactions(&transactional)), Box::pin(light_load)).await;
+    figures.add(
+        "round trips per transaction, beside 100 records per second",
+        round_trips?,
+    );
     let connections = cluster.connect(PRODUCERS, true).await?;
     let measured = load::run(BULK, arguments.length(), &connections, async || ()).await?;
     without_errors(&measured)?;

@@ -88,6 +88,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
 
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
+const LEADER_REMEDY: &str = "commands are blocked until a majority of the voters are running and can reach each other; if most voters \
+     are permanently lost, use `seachange recover` to continue from a survivor";
 const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
 const KEYS_REMEDY: &str = "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
@@ -100,10 +102,7 @@ const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, 
 fn remedy(code: HealthCode) -> &'static str {
     use HealthCode as C;
     match code {
-        C::NoLeader => {
-            "commands are blocked until a majority of the voters are running and can reach each other; if most voters \
-             are permanently lost, use `seachange recover` to continue from a survivor"
-        }
+        C::NoLeader => LEADER_REMEDY,
         C::MemberUnreachable => "check the process and the network, and replace the node if it is permanently lost",
         C::MemberParked => "follow the instructions in the cause, and see docs/runbooks/parked-node.md",
         C::MemberLagging => "if it does not catch up, run `seachange doctor` to find the cause",

@@ -7,8 +7,8 @@ use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
 use client::wire::limits::LEADER_WAIT_MS_MAX;
 use environment::{Instant, timeout};
 use machine::{
-    Action, Body, ConnectionId, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right,
-    SubmitError,
+    Action, BatchError, Body, ConnectionId, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request,
+    Right, SubmitError,
 };
 
 use super::batcher::{Commands, Job};
@@ -139,22 +139,24 @@ impl Frames {
         if !catalog.has(Feature::Access) {
             requests.iter_mut().for_each(|request| request.caller = None);
         }
-        let (status, responses) = match self.cluster.submit_batch(connection, &requests).await {
-            Ok(replies) => {
-                let replied = requests.iter().zip(replies).map(|(request, reply)| {
-                    self.observe(received, request, reply.index);
-                    FromServer::Reply(reply_of(reply))
-                });
-                (200, correlations.into_iter().zip(replied).collect())
-            }
-            Err(error) => {
-                let claimed = requests.iter().all(|request| request.idempotency_key.is_some());
-                let bytes = requests.iter().map(Request::encoded_bytes_max).sum();
-                let refusal = Box::pin(self.redirect(error, claimed, bytes)).await;
-                let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
-                (refusal.0.status, refused.collect::<Responses>())
-            }
+        let (replies, error) = match self.cluster.submit_batch(connection, &requests).await {
+            Ok(replies) => (replies, None),
+            Err(BatchError { replies, error }) => (replies, Some(error)),
         };
+        let replied = requests.iter().zip(replies).map(|(request, reply)| {
+            self.observe(received, request, reply.index);
+            FromServer::Reply(reply_of(reply))
+        });
+        let mut responses: Responses = correlations.iter().copied().zip(replied).collect();
+        let mut status = 200;
+        if let Some(error) = error {
+            let (rest, correlations) = (&requests[responses.len()..], &correlations[responses.len()..]);
+            let claimed = rest.iter().all(|request| request.idempotency_key.is_some());
+            let bytes = rest.iter().map(Request::encoded_bytes_max).sum();
+            let refusal = Box::pin(self.redirect(error, claimed, bytes)).await;
+            responses.extend(correlations.iter().map(|each| (*each, error_frame(&refusal))));
+            status = refusal.0.status;
+        }
         let took = self.router.observer.now() - received;
         tracing::debug!(
             commands = requests.len(),

@@ -21,7 +21,7 @@ const UNCHARGED_BYTES: usize = 8 << 10;
 /// The declared size up to which a body uses the reserve.
 const SMALL_BODY_BYTES: usize = 64 << 10;
 /// The time without enough progress after which an upload ends, if others wait for its memory.
-const CONTENDED_STALL_MAX: Duration = Duration::from_secs(5);
+pub(crate) const CONTENDED_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The options for reading a request body.
 #[derive(Debug, Clone, Copy)]

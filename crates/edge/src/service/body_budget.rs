@@ -57,7 +57,7 @@ impl Pool {
     }
 
     /// Returns whether a body waits for memory.
-    pub(super) fn is_contended(&self) -> bool {
+    pub fn is_contended(&self) -> bool {
         self.waiters.load(Ordering::Relaxed) > 0
     }
 }
@@ -73,15 +73,24 @@ impl Charge {
         if missing == 0 || self.overdraft.is_some() {
             return;
         }
+        if let Ok(more) = pool.bytes.clone().try_acquire_many_owned(missing) {
+            return self.add(more);
+        }
         pool.waiters.fetch_add(1, Ordering::Relaxed);
         let _waiter = Waiter(&pool.waiters);
         let more = pin!(pool.bytes.clone().acquire_many_owned(missing));
         let overdraft = pin!(pool.overdraft.clone().acquire_owned());
         // The semaphores are never closed.
-        match (select(more, overdraft).await, &mut self.bytes) {
-            (Either::Left((Ok(more), _)), Some(charged)) => charged.merge(more),
-            (Either::Left((more, _)), charged) => *charged = more.ok(),
-            (Either::Right((overdraft, _)), _) => self.overdraft = overdraft.ok(),
+        match select(more, overdraft).await {
+            Either::Left((more, _)) => more.into_iter().for_each(|more| self.add(more)),
+            Either::Right((overdraft, _)) => self.overdraft = overdraft.ok(),
+        }
+    }
+
+    fn add(&mut self, more: OwnedSemaphorePermit) {
+        match &mut self.bytes {
+            Some(charged) => charged.merge(more),
+            None => self.bytes = Some(more),
         }
     }
 

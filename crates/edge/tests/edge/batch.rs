@@ -416,3 +416,23 @@ async fn conflicting_leader_views_do_not_loop_batch() {
     let response = send(&one, &[], &lines(&["transfer"])).await;
     assert_eq!(response.problem(), (503, "no_leader".into()));
 }
+
+#[tokio::test]
+async fn batches_larger_than_the_body_budget_take_turns() {
+    let limits = edge::Limits {
+        body_bytes_max: 128 << 10,
+        ..crate::limits()
+    };
+    let options = edge::EdgeOptions {
+        limits,
+        ..edge::EdgeOptions::default()
+    };
+    let served = serve_with(Fake::leading(), options).await;
+    let body = lines(&["transfer"; BATCH_COMMANDS_MAX]);
+    assert!(body.len() > 128 << 10);
+    for response in futures::future::join_all((0..3).map(|_| send(&served, &[], &body))).await {
+        let outcomes = outcomes(&response);
+        assert_eq!(outcomes.len(), BATCH_COMMANDS_MAX);
+        assert!(outcomes.iter().all(|(_, outcome, _)| outcome == "applied"));
+    }
+}

@@ -441,10 +441,10 @@ impl Commands for Fake {
         &'a self,
         _: machine::ConnectionId,
         requests: &'a [Request],
-    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+    ) -> Pending<'a, Result<Vec<Reply>, machine::BatchError>> {
         let responses = requests.iter().map(|request| self.submit(request.clone()));
         let responses = futures::future::join_all(responses);
-        Box::pin(async move { responses.await.into_iter().collect() })
+        Box::pin(async move { Ok(responses.await.into_iter().collect::<Result<_, _>>()?) })
     }
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {

@@ -83,6 +83,12 @@ pub(super) struct Engine {
     pub(super) wasmtime: wasmtime::Engine,
     /// The host functions.
     pub(super) linker: Arc<Linker<Guest>>,
+    reservation: Reservation,
+}
+
+/// Returns whether the process could reserve terabytes of address space.
+pub(crate) fn has_address_space() -> bool {
+    Engine::shared().is_ok_and(|engine| engine.reservation == Reservation::Ahead)
 }
 
 impl Engine {
@@ -118,6 +124,7 @@ impl Engine {
         Ok(Engine {
             wasmtime,
             linker: Arc::new(linker),
+            reservation,
         })
     }
 }

@@ -28,7 +28,7 @@ pub(crate) use abi::Function;
 pub(crate) use cache::compile_once;
 pub use code_cache::{CacheEntry, CacheLookup};
 pub use engine::reserve_instances;
-pub(crate) use engine::with_guest_stack;
+pub(crate) use engine::{has_address_space, with_guest_stack};
 pub(crate) use instance::Instance;
 pub(crate) use module::Module;
 

@@ -43,11 +43,8 @@ impl Machine {
             Body::ReportBackupConfiguration(report) => backups::report(self.catalog_mut(), index, report),
             Body::Tick => self.expire_keys(index, world.txn)?,
             Body::SetRandomSecret(secret) => self.set_random_secret(index, secret),
-            Body::ResumeCommands => {
-                self.end_deferral(crate::command::fuel_budget::Proposer::Requests);
-                Decision::Done { index }
-            }
             Body::RequestBackup(_) => Decision::Done { index },
+            Body::ResumeCommands => self.resume_requests(index),
             Body::RaiseLevel(level) => self.raise_level(index, with_all_members(level), &*world.txn)?,
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
@@ -84,12 +81,9 @@ impl Machine {
             Body::MigrateTopics(_) | Body::ImportKafka(_) => self.apply_between_clusters(index, body, world)?,
             Body::PlanTakeover(_) | Body::StepTakeover(_) => self.apply_between_clusters(index, body, world)?,
             Body::HandOver(_) | Body::StepLineage(_) => self.apply_between_clusters(index, body, world)?,
-            Body::PlanMigration(_)
-            | Body::ImportRows(_)
-            | Body::ImportEvents(_)
-            | Body::ControlJournal(_)
-            | Body::Replicate(_)
-            | Body::ControlMigration(_) => self.apply_between_clusters(index, body, world)?,
+            Body::PlanMigration(_) | Body::ControlMigration(_) => self.apply_between_clusters(index, body, world)?,
+            Body::ImportRows(_) | Body::ImportEvents(_) => self.apply_between_clusters(index, body, world)?,
+            Body::ControlJournal(_) | Body::Replicate(_) => self.apply_between_clusters(index, body, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Catalog, Feature, Machine, limits};
+use crate::{Catalog, Decision, Feature, Index, Machine, limits};
 
 /// A queue of the leader that proposes clients' commands. Each has a bit in [`Catalog::deferred_proposers`].
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +43,11 @@ impl Machine {
         if self.catalog.defers(proposer) {
             self.catalog_mut().deferred_proposers &= !(proposer as u32);
         }
+    }
+
+    pub(crate) fn resume_requests(&mut self, index: Index) -> Decision {
+        self.end_deferral(Proposer::Requests);
+        Decision::Done { index }
     }
 
     /// Makes this state machine run every command, for a replay of the commands that have run in another one.

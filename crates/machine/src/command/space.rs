@@ -25,8 +25,7 @@ impl Machine {
         applications: &mut dyn Applications,
         converter: &mut dyn Applications,
     ) -> bool {
-        if request.idempotency_key.is_some_and(|key| self.sessions.has_reply(&key)) || request.only_deletes_documents()
-        {
+        if self.has_session_reply(request) || request.only_deletes_documents() {
             return true;
         }
         let request = view_of(request);
@@ -58,11 +57,18 @@ impl Machine {
         sizes.is_ok_and(|(added, removed)| added == 0 || added < removed)
     }
 
-    /// Returns the parts of this state machine that [`Machine::touch_rows`] needs.
+    /// Returns whether the request's session has stored its reply.
     #[must_use]
-    pub fn copy_for_prefetch(&self) -> Machine {
+    pub fn has_session_reply(&self, request: &Request) -> bool {
+        request.idempotency_key.is_some_and(|key| self.sessions.has_reply(&key))
+    }
+
+    /// Returns the parts of this state machine, except for sessions, that [`Machine::frees_space`] and [`Machine::touch_rows`] need.
+    #[must_use]
+    pub fn copy_for_trial(&self) -> Machine {
         let mut copy = Machine::default();
         self.copy_position(&mut copy);
+        copy.request_keys.clone_from(&self.request_keys);
         copy
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source, TransactionRole};
+use super::{ApplyContext, Code, KafkaError, OperationError, Produce, ProducePayload, Source, TransactionRole};
 use crate::command::fuel_budget::Proposer;
 use crate::log::codec::put_bytes;
 use crate::{Action, Caller, Offset, Right, StateError};
@@ -59,15 +59,7 @@ impl ApplyContext<'_, '_> {
                 return Err(Code::INVALID_TXN_STATE.with_reason(reason).into());
             }
             if let Source::Plain(_) = source {
-                entry.require(
-                    caller,
-                    &Action::with(Right::Produce, &topic),
-                    Code::TOPIC_AUTHORIZATION_FAILED,
-                )?;
-                if catalog.maintained_copy(&topic).is_some() {
-                    let reason = format!("{topic} is being migrated from another cluster, which still serves it");
-                    return Err(Code::POLICY_VIOLATION.with_reason(reason).into());
-                }
+                entry.require_writable(caller, &topic)?;
             }
             match (source, load) {
                 (Source::Commands { application }, ProducePayload::Records { records }) => {
@@ -94,6 +86,16 @@ impl ApplyContext<'_, '_> {
         };
         self.machine.mark_topic_modified(&topic);
         Ok(base.0)
+    }
+
+    fn require_writable(&self, caller: Option<&Caller>, topic: &str) -> Result<(), KafkaError> {
+        let permission = Action::with(Right::Produce, topic);
+        self.require(caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
+        if self.machine.catalog.maintained_copy(topic).is_some() {
+            let reason = format!("{topic} is being migrated from another cluster, which still serves it");
+            return Err(Code::POLICY_VIOLATION.with_reason(reason));
+        }
+        Ok(())
     }
 
     pub(super) fn append_batch(

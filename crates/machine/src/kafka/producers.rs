@@ -53,6 +53,15 @@ impl Appended {
             && (1..batch.count).contains(&self.count)
     }
 
+    /// Records that further commands have run, whose replies begin at `next`. Returns the batch's offset.
+    fn extend(&mut self, next: Offset, count: u32) -> Offset {
+        if next.0.checked_sub(self.count.into()) != Some(self.base.0) {
+            self.base = UNKNOWN_OFFSET;
+        }
+        self.count = count;
+        self.base
+    }
+
     /// Checks that this batch continues the sequence of its producer's `last` one.
     fn require_after(&self, last: Option<&Appended>, has_full_history: bool) -> Result<(), KafkaError> {
         let Appended { epoch, first, .. } = *self;
@@ -185,11 +194,7 @@ impl ApplyContext<'_, '_> {
             .filter(|last| can_continue && last.is_start_of(&appended))
         {
             let next = append(self, started.count)?;
-            if next.0.checked_sub(started.count.into()) != Some(started.base.0) {
-                started.base = UNKNOWN_OFFSET;
-            }
-            started.count = count - self.commands_left;
-            let base = started.base;
+            let base = started.extend(next, count - self.commands_left);
             self.put(&key, &batches)?;
             return Ok(base);
         }

@@ -72,6 +72,22 @@ pub enum SubmitError {
     Unavailable(String),
 }
 
+/// The failure of a batch, whose first requests may have been applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BatchError {
+    /// The replies to the first requests.
+    pub replies: Vec<Reply>,
+    /// The error of all other requests.
+    pub error: SubmitError,
+}
+
+impl From<SubmitError> for BatchError {
+    fn from(error: SubmitError) -> BatchError {
+        let replies = Vec::new();
+        BatchError { replies, error }
+    }
+}
+
 /// Identifies a client's connection on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
@@ -90,14 +106,13 @@ pub struct LeaderTerm {
 pub trait Commands: Send + Sync {
     /// Submits a request and waits for its reply.
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>>;
-    /// Submits requests after the connection's earlier ones, and returns their replies in the same order. The result is
-    /// [`SubmitError::OutcomeUnknown`] if only some of them were applied.
+    /// Submits requests after the connection's earlier ones, and returns their replies in the same order.
     /// [`ATOMIC_BATCH_COMMANDS_MAX`] and [`ATOMIC_BATCH_BYTES_MAX`] limit the batch.
     fn submit_batch<'a>(
         &'a self,
         connection: ConnectionId,
         requests: &'a [Request],
-    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
+    ) -> Pending<'a, Result<Vec<Reply>, BatchError>>;
     /// Submits requests in order, and returns their pending results in the same order. The leader accepts them only
     /// while its leadership is uninterrupted.
     ///

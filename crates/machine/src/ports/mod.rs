@@ -21,8 +21,8 @@ pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misu
 pub use backup::{BackupJob, BackupJobs, BackupStatus};
 pub use cluster::{Cluster, Pending};
 pub use commands::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, ConnectionId, Forwarding, LeaderTerm, StageTimes,
-    SubmitError, TimedReply,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchError, Commands, ConnectionId, Forwarding, LeaderTerm,
+    StageTimes, SubmitError, TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
 pub use overview::{

@@ -73,8 +73,8 @@ settings! {
     StreamLocalRetainHours = 13, "stream-local-retain-hours", 0..=100 * 365 * 24;
     /// The lifetime of a new `Idempotency-Key`. The default is 24 hours. Requires level 4.
     IdempotencyKeySeconds = 14, "idempotency-key-seconds", 1..=366 * 24 * 3600;
-    /// The size of the stored idempotency keys and their replies at which new keys are rejected. The default is 1 GiB.
-    /// Requires level 4.
+    /// The size of the stored idempotency keys and their replies at which new keys are rejected, except those of principals
+    /// that hold few. The default is 1 GiB. Requires level 4.
     IdempotencyKeyBytes = 15, "idempotency-key-bytes", 0..=1 << 50;
     /// If 1, new idempotency keys are rejected. Setting 0 also ends the pauses after stopped migrations. Requires level 4.
     IdempotencyKeysPaused = 16, "idempotency-keys-paused", 0..=1;

@@ -159,7 +159,8 @@ impl ModuleLoader {
         let compile = move || {
             let module = match &version.code {
                 Code::Wasm { module, .. } => {
-                    let bytes = Machine::module_bytes(&shared.read().state, *module);
+                    let rows = shared.read().state.read_version();
+                    let bytes = Machine::module_bytes(&rows, *module);
                     Some(bytes.map_err(|error| error.to_string())?)
                 }
                 Code::Native => None,

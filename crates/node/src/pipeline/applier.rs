@@ -180,9 +180,7 @@ impl Applier {
             Ok(entries) => entries,
             Err(reason) => return Some(End::Halted(reason)),
         };
-        let is_safe = |entry: &&Committed| !self.quarantine.is_quarantined(entry.index);
-        let entries = rest.iter().take_while(is_safe).filter_map(Committed::machine_entry);
-        let mut prefetch = self.prefetcher.start(&self.shared.read(), entries);
+        let mut prefetch = self.prefetch(rest.iter());
         loop {
             if let Err(error) = self.log.write_committed() {
                 return Some(End::Halted(format!(
@@ -230,6 +228,14 @@ impl Applier {
                 }
             }
         }
+    }
+
+    fn prefetch<'a>(&self, entries: impl Iterator<Item = &'a Committed>) -> Option<super::prefetch::Prefetch> {
+        let is_safe = |entry: &&Committed| {
+            !self.quarantine.is_quarantined(entry.index) && self.queue.skip_of(entry.index).is_none()
+        };
+        let entries = entries.take_while(is_safe).filter_map(Committed::machine_entry);
+        self.prefetcher.start(&self.shared.read(), entries)
     }
 
     /// Returns the entries of a batch, reading them from the log if they did not fit in the queue. One read bounds their size,

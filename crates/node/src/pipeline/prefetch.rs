@@ -12,10 +12,15 @@ use host::Registry;
 use machine::{Applications, Machine, Request, RequestView, Stop};
 use store::state::{ColdReads, ReadVersion};
 
+use crate::state::buffer_limits::BufferLimits;
 use crate::state::shared_state::SharedState;
 
 /// The number of concurrent disk reads.
 const THREADS_MAX: usize = 32;
+/// The number of threads if memory or address space is short. Each has its own stack and instances.
+const THREADS_MIN: usize = 4;
+/// The size of the entries whose commands are copied for one batch.
+const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// The number of commands per cold read up to which prefetching gains more than running each command twice costs.
 const COMMANDS_PER_COLD_READ_MAX: u64 = 8;
 /// The number of commands over which cold reads are counted.
@@ -42,14 +47,22 @@ struct Work {
 }
 
 impl Prefetcher {
-    pub fn new(environment: &Environment, registry: &Registry, shared: &SharedState) -> Prefetcher {
+    /// The number of threads follows the memory budget, like `buffers`.
+    pub fn new(
+        environment: &Environment,
+        registry: &Registry,
+        shared: &SharedState,
+        buffers: &BufferLimits,
+    ) -> Prefetcher {
         let cold_reads = shared.state.cold_reads();
         cold_reads.measure_with(&environment.clock);
         Prefetcher {
             environment: environment.clone(),
             registry: registry.clone(),
             cold_reads,
-            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            threads: Arc::new(Semaphore::new(
+                (buffers.apply_queue_bytes >> 20).clamp(THREADS_MIN, THREADS_MAX),
+            )),
             commands: 0,
             is_cold: false,
         }
@@ -68,7 +81,12 @@ impl Prefetcher {
         if !self.is_cold {
             return None;
         }
+        let mut bytes = 0;
         let requests = entries
+            .take_while(|entry| {
+                bytes += entry.len();
+                bytes - entry.len() < ENTRY_BYTES_MAX
+            })
             .filter_map(|entry| RequestView::all(entry).ok().flatten())
             .flatten();
         // The applier begins with the first command itself.
@@ -77,15 +95,20 @@ impl Prefetcher {
             return None;
         }
         let work = Arc::new(Work {
-            machine: shared.machine.copy_for_prefetch(),
-            rows: shared.state.read_version(),
+            machine: shared.machine.copy_for_trial(),
+            rows: shared.state.read_version().counted_in(self.cold_reads.clone()),
             requests,
             next: AtomicUsize::new(0),
         });
         let permits = std::iter::from_fn(|| self.threads.clone().try_acquire_owned().ok());
-        for permit in permits.take(work.requests.len().div_ceil(2)) {
+        let threads_max = if self.registry.has_address_space() {
+            THREADS_MAX
+        } else {
+            THREADS_MIN
+        };
+        for permit in permits.take(work.requests.len().div_ceil(2).min(threads_max)) {
             let (work, registry) = (work.clone(), self.registry.clone());
-            self.environment.spawn_worker("prefetch", async move {
+            let thread = async move {
                 // The applier meets the same fault, and reports it.
                 Stop::catch_panic(|| {
                     work.run(&registry);
@@ -93,7 +116,15 @@ impl Prefetcher {
                 })
                 .ok();
                 drop(permit);
+            };
+            let started = Stop::catch_panic(|| {
+                self.environment.spawn_worker("prefetch", thread);
+                Ok(())
             });
+            if started.is_err() {
+                // The process has reached its limit of threads.
+                self.threads.close();
+            }
         }
         Some(Prefetch(work))
     }

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use environment::channel::oneshot;
-use machine::{Reply, SubmitError};
+use machine::{BatchError, Reply, SubmitError};
 use parking_lot::Mutex;
 
 type Replies = Result<Vec<Reply>, SubmitError>;
+type Client = oneshot::Sender<Result<Vec<Reply>, BatchError>>;
 
 /// The destination of the replies to consecutive requests.
 pub(super) enum Recipient {
-    Client(oneshot::Sender<Replies>),
+    Client(Client),
     /// The requests from position `offset` on, of a submission that was split.
     Part {
         parts: Arc<Mutex<Parts>>,
@@ -22,7 +23,7 @@ pub(super) enum Recipient {
 /// The results of a split submission.
 #[derive(Default)]
 pub(super) struct Parts {
-    client: Option<oneshot::Sender<Replies>>,
+    client: Option<Client>,
     /// By the position of the part's first request.
     results: BTreeMap<usize, Replies>,
     count: usize,
@@ -60,7 +61,7 @@ impl Recipient {
     pub fn send(self, result: Replies) {
         // A client that has disconnected either retries within its session or no longer needs the reply.
         match self {
-            Recipient::Client(client) => drop(client.send(result)),
+            Recipient::Client(client) => drop(client.send(result.map_err(BatchError::from))),
             Recipient::Part { parts, offset } => {
                 let mut parts = parts.lock();
                 parts.results.insert(offset, result);
@@ -74,14 +75,19 @@ impl Recipient {
     }
 }
 
-/// Combines the results of all parts. An error must not claim that nothing was applied if an earlier part was.
-fn join(results: BTreeMap<usize, Replies>) -> Replies {
-    let mut replies = Vec::new();
-    for (offset, result) in results {
-        replies.extend(result.map_err(|error| match offset {
-            0 => error,
-            _ => SubmitError::OutcomeUnknown(format!("the first {offset} commands were applied, and then {error}")),
-        })?);
+/// Combines the results of all parts. The error must not claim that nothing further was applied if a later part may have been.
+fn join(results: BTreeMap<usize, Replies>) -> Result<Vec<Reply>, BatchError> {
+    let (mut replies, mut results) = (Vec::new(), results.into_values());
+    while let Some(result) = results.next() {
+        match result {
+            Ok(part) => replies.extend(part),
+            Err(mut error) => {
+                if results.any(|later| matches!(later, Ok(_) | Err(SubmitError::OutcomeUnknown(_)))) {
+                    error = SubmitError::OutcomeUnknown(format!("a part of the batch failed: {error}"));
+                }
+                return Err(BatchError { replies, error });
+            }
+        }
     }
     Ok(replies)
 }
@@ -100,7 +106,7 @@ mod tests {
     }
 
     /// Splits a submission into three requests, and completes them in reverse order.
-    fn joined(results: [Replies; 3]) -> Replies {
+    fn joined(results: [Replies; 3]) -> Result<Vec<Reply>, BatchError> {
         let (client, mut received) = oneshot::channel();
         let mut last = Recipient::Client(client);
         let mut second = last.split_to(2);
@@ -121,10 +127,18 @@ mod tests {
     }
 
     #[test]
-    fn partly_applied_submission_has_unknown_outcome() {
-        let rejected = || Err(SubmitError::NotLeader { leader: None });
-        assert_eq!(joined([rejected(), rejected(), rejected()]), rejected());
-        let partial = joined([Ok(vec![reply(1)]), rejected(), rejected()]);
-        assert!(matches!(partial, Err(SubmitError::OutcomeUnknown(_))), "{partial:?}");
+    fn failed_submission_keeps_its_first_replies() {
+        let error = SubmitError::NotLeader { leader: None };
+        let (rejected, replies) = (|| Err(error.clone()), vec![reply(1)]);
+        let partial = joined([Ok(replies.clone()), rejected(), rejected()]);
+        assert_eq!(
+            partial,
+            Err(BatchError {
+                replies,
+                error: error.clone()
+            })
+        );
+        let with_gap = joined([rejected(), Ok(vec![reply(2)]), rejected()]).unwrap_err();
+        assert!(matches!(with_gap.error, SubmitError::OutcomeUnknown(_)), "{with_gap:?}");
     }
 }

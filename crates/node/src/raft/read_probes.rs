@@ -16,10 +16,16 @@ use super::{Group, codec};
 use crate::limits::ELECTION_MS_MAX;
 use crate::peer::frames::Kind;
 
+/// The time after which a read continues without the vote, because Raft's core may wait for a hung disk.
+const VOTE_WAIT_MAX: Duration = Duration::from_millis(20);
+
 /// Returns this node's encoded vote, for a request of the read index. The metrics could lag behind a vote that it has granted.
 pub(super) async fn current_vote(group: &Group) -> Vec<u8> {
-    let vote = group.handle().with_raft_state(|state| *state.vote_ref()).await;
-    vote.map(|vote| encoded(&vote)).unwrap_or_default()
+    let vote = group.handle().with_raft_state(|state| *state.vote_ref());
+    match environment::timeout(group.peers().environment(), VOTE_WAIT_MAX, vote).await {
+        Ok(Ok(vote)) => encoded(&vote),
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
 }
 
 fn encoded(vote: &Vote) -> Vec<u8> {

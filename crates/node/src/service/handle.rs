@@ -446,7 +446,8 @@ pub(super) fn unknown() -> SubmitError {
 impl Commands for Handle {
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>> {
         Box::pin(async move {
-            let submitted = self.submit_locally(&[request], None).await.and_then(only);
+            let submitted = self.submit_locally(&[request], None).await;
+            let submitted = submitted.map_err(|failed| failed.error).and_then(only);
             submitted.inspect_err(|error| self.metrics.refused(error))
         })
     }
@@ -455,10 +456,10 @@ impl Commands for Handle {
         &'a self,
         connection: machine::ConnectionId,
         requests: &'a [Request],
-    ) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+    ) -> Pending<'a, Result<Vec<Reply>, machine::BatchError>> {
         Box::pin(async move {
             let submitted = self.submit_locally(requests, Some(Order::Connection(connection))).await;
-            submitted.inspect_err(|error| requests.iter().for_each(|_| self.metrics.refused(error)))
+            submitted.inspect_err(|it| (it.replies.len()..requests.len()).for_each(|_| self.metrics.refused(&it.error)))
         })
     }
 

@@ -316,9 +316,22 @@ impl Observed {
         .is(self.handle.metrics.compile_failures.get());
     }
 
-    fn apply_part(&self, page: &mut Page) {
+    fn slow_commands_part(&self, page: &mut Page) {
         let metrics = &self.handle.metrics;
-        let apply = &metrics.apply;
+        let mut slow = page.gauge(
+            "seachange_apply_slow_command_milliseconds",
+            "Time in the last 10 seconds that the applier spent in commands of at least 10 ms, by application and command.",
+        );
+        for ((application, command), time) in metrics.slow_commands.recent(metrics.clock.now()) {
+            slow.of(
+                &[("application", &application), ("command", &command)],
+                time.as_millis() as u64,
+            );
+        }
+    }
+
+    fn apply_part(&self, page: &mut Page) {
+        let apply = &self.handle.metrics.apply;
         let summary = self.handle.applied_state.summary();
         let committed = self.handle.group.view().committed;
         page.gauge("seachange_applied_index", "Last index applied.")
@@ -372,16 +385,7 @@ impl Observed {
         }
         page.counter("seachange_apply_fuel_total", "Fuel consumed by commands.")
             .is(apply.fuel.get());
-        let mut slow = page.gauge(
-            "seachange_apply_slow_command_milliseconds",
-            "Time in the last 10 seconds that the applier spent in commands of at least 10 ms, by application and command.",
-        );
-        for ((application, command), time) in metrics.slow_commands.recent(metrics.clock.now()) {
-            slow.of(
-                &[("application", &application), ("command", &command)],
-                time.as_millis() as u64,
-            );
-        }
+        self.slow_commands_part(page);
         page.gauge(
             "seachange_checkpoint_dirty_bytes",
             "Bytes of rows that the next checkpoint will write.",

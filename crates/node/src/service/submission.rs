@@ -3,8 +3,8 @@
 use environment::channel::oneshot;
 use futures::FutureExt;
 use machine::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Body, Decision, PackedRequests, Pending, Reply, Request,
-    SubmitError,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchError, Body, Decision, PackedRequests, Pending, Reply,
+    Request, SubmitError,
 };
 
 use super::handle::{Handle, body_bytes, client_decision, only, stopped, too_large, unknown};
@@ -25,7 +25,7 @@ impl Handle {
         &self,
         requests: &[Request],
         order: Option<Order>,
-    ) -> Result<Vec<Reply>, SubmitError> {
+    ) -> Result<Vec<Reply>, BatchError> {
         let enqueued = {
             let (leader_term, mut trial) = self.accept(requests)?;
             let enqueued = self.enqueue(requests, leader_term, order, trial.as_mut());
@@ -80,6 +80,7 @@ impl Handle {
     async fn reply(&self, enqueued: Enqueued) -> Result<Reply, SubmitError> {
         await_replies(enqueued)
             .await
+            .map_err(|failed| failed.error)
             .and_then(only)
             .inspect_err(|error| self.metrics.refused(error))
     }
@@ -153,8 +154,8 @@ impl Handle {
     }
 }
 
-async fn await_replies(enqueued: Enqueued) -> Result<Vec<Reply>, SubmitError> {
-    enqueued?.await.unwrap_or_else(|_| Err(unknown()))
+async fn await_replies(enqueued: Enqueued) -> Result<Vec<Reply>, BatchError> {
+    enqueued?.await.unwrap_or_else(|_| Err(unknown().into()))
 }
 
 fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {

@@ -39,6 +39,8 @@ pub(super) struct Layer {
     /// The storage for documents and long keys.
     packed: Arena,
     order: RwLock<Order>,
+    /// Held while the order is updated. A second writer would otherwise wait for the whole scan of the first.
+    sorting: parking_lot::Mutex<()>,
     /// The sorted ids of the tables that have a row in this layer.
     tables: Vec<TableId>,
 }
@@ -186,11 +188,14 @@ impl Layer {
     fn ordered(&self) -> Ordered<'_> {
         // Use a recursive read lock. A scan's visitor may read this layer again, and would otherwise deadlock with a
         // waiting writer.
-        let order = self.order.read_recursive();
-        if order.known() == self.rows.len() {
+        let complete = || Some(self.order.read_recursive()).filter(|order| order.known() == self.rows.len());
+        if let Some(order) = complete() {
             return Ordered { layer: self, order };
         }
-        drop(order);
+        let _sorting = self.sorting.lock();
+        if let Some(order) = complete() {
+            return Ordered { layer: self, order };
+        }
         let mut order = self.order.write();
         order.update(&self.rows);
         Ordered {

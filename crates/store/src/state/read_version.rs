@@ -24,7 +24,7 @@ const PAGE_ROWS_MAX: usize = 1024;
 pub struct ReadVersion {
     memory: Arc<RwLock<Memory>>,
     backend: Arc<dyn Backend>,
-    cold_reads: Arc<ColdReads>,
+    cold_reads: Option<Arc<ColdReads>>,
     old_rows: Arc<OldRows>,
     /// The rows of the checkpoint that was in progress. The backend may or may not have them yet.
     frozen: Option<Arc<Layer>>,
@@ -41,7 +41,7 @@ impl State {
         ReadVersion {
             memory: self.memory.clone(),
             backend: self.backend.clone(),
-            cold_reads: self.cold_reads(),
+            cold_reads: None,
             old_rows: memory.rows.retain_old_rows(),
             frozen: self.frozen.clone(),
             gaps: Mutex::new(gaps),
@@ -50,6 +50,13 @@ impl State {
 }
 
 impl ReadVersion {
+    /// Counts this version's slow reads like those of the writer.
+    #[must_use]
+    pub fn counted_in(self, cold_reads: Arc<ColdReads>) -> ReadVersion {
+        let cold_reads = Some(cold_reads);
+        ReadVersion { cold_reads, ..self }
+    }
+
     fn get_sealed(&self, sealed: &Sealed, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
         let position = sealed.layer.position_of(table, key);
         match position.and_then(|position| self.old_rows.row(&sealed.layer, position)) {
@@ -152,7 +159,11 @@ impl StateRead for ReadVersion {
         {
             return Ok(frozen.row(position).map(|(row, _)| row.clone()));
         }
-        let row = self.cold_reads.time(|| self.backend.get(table, key))?;
+        let read = || self.backend.get(table, key);
+        let row = self
+            .cold_reads
+            .as_ref()
+            .map_or_else(read, |counter| counter.time(read))?;
         let memory = self.memory.read();
         if let Some(sealed) = self.old_rows.sealed() {
             drop(memory);

@@ -91,6 +91,7 @@ pub(crate) async fn submit(
         }
     }
     let (results, waiting) = mpsc::channel(limits::BATCH_REPLIES_WAITING_MAX);
+    let holder = (request.body.len() > limits::BODY_BYTES_MIN).then(|| api.clone());
     let submission = Submission::new(api, batch, request, results);
-    ResultStream::new(submission.run(), waiting).response().await
+    ResultStream::new(submission.run(), waiting).response(holder).await
 }

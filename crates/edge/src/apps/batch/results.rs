@@ -1,4 +1,4 @@
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -6,14 +6,17 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{BATCH_MEDIA_TYPE, BatchAnswer, Code};
-use environment::BoxFuture;
 use environment::channel::mpsc;
-use futures::future::poll_fn;
-use futures::stream;
+use environment::{BoxFuture, timeout};
+use futures::future::{Either, poll_fn, select};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
 
 use crate::codes::ApiError;
 use crate::http::feed;
 use crate::limits::BATCH_CHUNK_BYTES;
+use crate::service::Api;
+use crate::service::body::CONTENDED_STALL_MAX;
 
 /// The streaming response body of a batch. Polling the body drives the batch. If the client disconnects, commands that
 /// are already in the log still run, but no further attempts are made.
@@ -34,8 +37,8 @@ impl ResultStream {
     }
 
     /// Starts the response when the first outcome is known. Returns an error if the batch failed before producing any
-    /// result.
-    pub async fn response(mut self) -> Result<Response, ApiError> {
+    /// result. `holder` is given if the batch's body is charged to the pool for bulk uploads.
+    pub async fn response(mut self, holder: Option<Api>) -> Result<Response, ApiError> {
         let missing = || {
             ApiError::new(
                 Code::Internal,
@@ -49,9 +52,13 @@ impl ResultStream {
             let chunk = poll_fn(|context| results.poll_chunk(context)).await?;
             Some((chunk, results))
         });
+        let rest = match holder {
+            Some(api) => release_if_unread(api, rest.boxed()).boxed(),
+            None => rest.boxed(),
+        };
         let first = stream::once(async { Ok(first) });
         // An error response is possible only before the first result. A later error aborts the connection.
-        let chunks = futures::StreamExt::chain(first, rest);
+        let chunks = first.chain(rest);
         let headers = [
             (header::CONTENT_TYPE, BATCH_MEDIA_TYPE),
             (header::CACHE_CONTROL, "no-store"),
@@ -96,4 +103,36 @@ impl ResultStream {
             };
         }
     }
+}
+
+type Chunk = Result<Bytes, ApiError>;
+
+/// Ends a batch whose client does not read the results while other uploads wait for its memory. A task drives the batch,
+/// because the server does not poll a response that it cannot write.
+fn release_if_unread(api: Api, mut chunks: BoxStream<'static, Chunk>) -> impl Stream<Item = Chunk> {
+    let (sender, receiver) = mpsc::channel::<Option<Chunk>>(1);
+    api.environment.clone().spawn("batch-results", async move {
+        loop {
+            let place = match timeout(&api.environment, CONTENDED_STALL_MAX, sender.reserve()).await {
+                Ok(Ok(place)) => place,
+                Err(_) if !api.bodies.bulk.is_contended() => continue,
+                Ok(Err(_)) | Err(_) => return,
+            };
+            let Either::Left((chunk, _)) = select(chunks.next(), pin!(sender.closed())).await else {
+                return;
+            };
+            let is_last = chunk.is_none();
+            place.send(chunk);
+            if is_last {
+                return;
+            }
+        }
+    });
+    stream::unfold(Some(receiver), |receiver| async move {
+        let mut receiver = receiver?;
+        match receiver.recv().await {
+            Some(chunk) => Some((chunk?, Some(receiver))),
+            None => Some((Err(ApiError::new(Code::Overloaded, "the results were not read")), None)),
+        }
+    })
 }

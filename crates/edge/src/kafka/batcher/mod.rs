@@ -8,11 +8,11 @@ mod waiting;
 mod window;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use environment::channel::{Semaphore, mpsc, oneshot};
+use environment::channel::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use environment::timeout;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
@@ -20,6 +20,7 @@ use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducePayloa
 use machine::limits::LARGE_ENTRY_BYTES_MAX;
 use machine::log::codec::Codec;
 use machine::{Body, ConnectionId, Decision, LeaderTerm, Pending, SubmitError};
+use parking_lot::Mutex;
 
 use self::turns::{Selection, Turns};
 use self::waiting::{Client, Waiting};
@@ -35,6 +36,9 @@ pub(super) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     /// The capacity for queued and in-flight operations, with one permit per byte.
     capacity: Arc<Semaphore>,
+    /// The part of the capacity that each topic's commands may hold, because they can stay queued for minutes.
+    command_shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
+    share_bytes: usize,
     connections: AtomicU64,
 }
 
@@ -46,14 +50,28 @@ impl Batcher {
         let (queue, waiting) = mpsc::unbounded_channel();
         let capacity = Arc::new(Semaphore::new(bytes_max.max(LARGE_ENTRY_BYTES_MAX)));
         let connections = AtomicU64::new(COORDINATOR.0 + 1);
-        (
-            Batcher {
-                queue,
-                capacity,
-                connections,
-            },
-            waiting,
-        )
+        let batcher = Batcher {
+            queue,
+            command_shares: Mutex::default(),
+            share_bytes: capacity.available_permits() / 4,
+            capacity,
+            connections,
+        };
+        (batcher, waiting)
+    }
+
+    /// Waits until a topic's share has room for a batch of commands. A larger batch takes the whole share.
+    pub(super) async fn reserve_share(&self, topic: &str, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let share = {
+            let mut shares = self.command_shares.lock();
+            shares.retain(|_, share| share.strong_count() > 0);
+            shares.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
+                let share = Arc::new(Semaphore::new(self.share_bytes));
+                shares.insert(topic.to_owned(), Arc::downgrade(&share));
+                share
+            })
+        };
+        share.acquire_many_owned(bytes.min(self.share_bytes) as u32).await.ok()
     }
 
     pub fn new_connection(&self) -> ConnectionId {
@@ -89,6 +107,10 @@ impl Broker {
                 format!("the operation needs {bytes} bytes in the log, but the limit is {max}: send smaller batches");
             return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
+        let _share = match request.operation.batch().filter(|_| is_commands) {
+            Some(produce) => self.batcher.reserve_share(&produce.topic, bytes).await,
+            None => None,
+        };
         let bytes = self
             .batcher
             .capacity
@@ -100,7 +122,11 @@ impl Broker {
         let waiting = Waiting {
             connection,
             arrival: 0,
-            client: Client { response, bytes },
+            client: Client {
+                response,
+                bytes,
+                _share,
+            },
             request: Some(request),
             is_commands,
             progress: None,
@@ -174,6 +200,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
     while let Some(completed) = pipeline.in_flight.next().await {
         pipeline.complete(completed);
     }
+    pipeline.fail(Selection::default(), &stopping(()));
 }
 
 impl<'a> Pipeline<'a> {

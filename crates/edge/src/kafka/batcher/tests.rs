@@ -31,7 +31,11 @@ fn push(turns: &mut Turns, connection: u64, topic: &str, records: &str) -> onesh
     turns.push(Waiting {
         connection: ConnectionId(connection),
         arrival: 0,
-        client: Client { response, bytes },
+        client: Client {
+            response,
+            bytes,
+            _share: None,
+        },
         request: Some(Request { caller, operation }),
         is_commands,
         progress: None,
@@ -143,4 +147,13 @@ fn started_batch_has_unknown_outcome() {
     let (_, rest) = turns.take();
     turns.fail(rest, &Code::NOT_LEADER_OR_FOLLOWER.into(), true);
     assert_eq!(result.try_recv().unwrap().unwrap_err().code, Code::REQUEST_TIMED_OUT);
+}
+
+#[test]
+fn one_topic_cannot_fill_the_queue() {
+    use futures::FutureExt;
+    let (batcher, _waiting) = super::Batcher::new(0);
+    let reserve = |topic| batcher.reserve_share(topic, usize::MAX).now_or_never();
+    let held = reserve("slow");
+    assert!(held.is_some() && reserve("slow").is_none() && reserve("other").is_some());
 }

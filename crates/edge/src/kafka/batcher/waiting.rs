@@ -8,6 +8,7 @@ use machine::kafka::{Code, KafkaError, Operation, OperationResult, Produce, Prod
 pub(super) struct Client {
     pub response: oneshot::Sender<OperationResult>,
     pub bytes: OwnedSemaphorePermit,
+    pub _share: Option<OwnedSemaphorePermit>,
 }
 
 pub(in crate::kafka) struct Waiting {

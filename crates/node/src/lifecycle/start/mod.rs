@@ -209,12 +209,7 @@ async fn start_applying(
     applied_state: &Arc<AppliedState>,
     lifecycle: &Lifecycle,
 ) -> Result<Applying, StartError> {
-    let open::Stores {
-        log,
-        shared,
-        streams,
-        retained,
-    } = stores;
+    let (log, shared, streams, retained) = (stores.log, stores.shared, stores.streams, stores.retained);
     let members = checkpoint::load_members(&shared.state).map_err(StartError::store)?;
     let (applied, reader, flushed) = (shared.machine.applied(), streams.reader(), Arc::<Progress>::default());
     let queue = Queue::new(peers.metrics().clone(), config.buffers.apply_queue_bytes);
@@ -241,7 +236,7 @@ async fn start_applying(
         applied_state: applied_state.clone(),
         queue: queue.clone(),
         applications: ObservedHost::new(config.registry.host(), peers.metrics().clone()),
-        prefetcher: Prefetcher::new(environment, &config.registry, &shared.read()),
+        prefetcher: Prefetcher::new(environment, &config.registry, &shared.read(), &config.buffers),
         converter: config.registry.host(),
         rehearsal: RehearsalHost::new(peers.node(), &config.registry),
         level_max: config.level_max,

@@ -36,6 +36,8 @@ struct State {
     pruned: u64,
     /// The last time at which a run was not recorded because of [`SERIES_MAX`].
     overflowed: Option<TimeMs>,
+    /// The expected fuel of those runs, by application.
+    overflow_fuel: BTreeMap<String, u64>,
     /// The number of runs so far. It orders the lines of one entry.
     runs: u64,
 }
@@ -54,7 +56,7 @@ struct Series {
 impl Series {
     fn record(&mut self, sequence: u64, run: CommandRun<'_>, fuel: u64, timing: Option<Timing>, lines: &str) {
         self.last = run.time;
-        self.expected_fuel = (self.expected_fuel * (AVERAGED_RUNS - 1) + fuel) / AVERAGED_RUNS;
+        self.expected_fuel = averaged(self.expected_fuel, fuel);
         self.windows.record(run, timing);
         for line in lines.lines() {
             self.lines.push(sequence, run, None, line);
@@ -64,6 +66,10 @@ impl Series {
                 .push(sequence, run, Some(failure.code()), &failure.message());
         }
     }
+}
+
+fn averaged(average: u64, fuel: u64) -> u64 {
+    (average * (AVERAGED_RUNS - 1) + fuel) / AVERAGED_RUNS
 }
 
 impl State {
@@ -117,21 +123,27 @@ impl CommandMetrics {
             series.record(sequence, run, fuel, timing, lines);
         } else if let Some(series) = state.admit(run) {
             series.record(sequence, run, fuel, timing, lines);
+        } else {
+            let average = state.overflow_fuel.entry(run.manifest.application.clone()).or_default();
+            *average = averaged(*average, fuel);
         }
     }
 
     /// Returns the fuel that the command's next run is expected to use, or zero if it has not run recently.
     pub fn expected_fuel(&self, application: &str, command: &str) -> u64 {
-        self.0
-            .lock()
-            .find(application, command)
-            .map_or(0, |series| series.expected_fuel)
+        let mut state = self.0.lock();
+        let own = state.find(application, command).map(|series| series.expected_fuel);
+        own.or_else(|| state.overflow_fuel.get(application).copied())
+            .unwrap_or(0)
     }
 
     /// Discards the runs of purged applications, whose log lines must not reappear after an installation of the same name.
     pub fn forget_purged(&self, catalog: &Catalog) {
         let mut state = self.0.lock();
         state.series.retain(|name, _| catalog.applications.contains_key(name));
+        state
+            .overflow_fuel
+            .retain(|name, _| catalog.applications.contains_key(name));
         state.series_count = state.series.values().map(BTreeMap::len).sum();
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use environment::channel::oneshot;
-use machine::{ConnectionId, LeaderTerm, PackedRequests, Reply, SubmitError};
+use machine::{BatchError, ConnectionId, LeaderTerm, PackedRequests, Reply, SubmitError};
 
 use crate::limits::REQUESTS_WAITING_MAX;
 use crate::pipeline::reads::trials::Credit;
@@ -95,7 +95,7 @@ impl Submission {
 }
 
 /// The receiver for the replies to one submission.
-pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
+pub type Replies = oneshot::Receiver<Result<Vec<Reply>, BatchError>>;
 
 /// Admission control, which bounds the number and size of queued requests.
 #[derive(Clone)]

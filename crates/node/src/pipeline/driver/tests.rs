@@ -50,7 +50,8 @@ async fn submit_in(handle: &Handle, leader_term: Term, request: &Request) -> Res
     let packed = PackedRequests::from(std::slice::from_ref(request));
     let (submission, replies) = handle.admission.admit(packed, of(leader_term), None).unwrap();
     handle.events.send(Event::Submit(submission)).ok().unwrap();
-    replies.await.unwrap().map(|mut replies| replies.remove(0))
+    let replies = replies.await.unwrap().map_err(|failed| failed.error);
+    replies.map(|mut replies| replies.remove(0))
 }
 
 async fn start(directory: &Path) -> Node {

@@ -9,8 +9,6 @@ use parking_lot::Mutex;
 
 use crate::limits::{READERS, READS_WAITING_MAX};
 
-/// The largest scan that counts as a short read. It covers the default page of the HTTP API.
-const SHORT_SCAN_ROWS: usize = 128;
 /// The maximum number of threads of a lane. Each query thread can retain one version of the state.
 const THREADS_MAX: usize = 32;
 
@@ -19,7 +17,7 @@ const THREADS_MAX: usize = 32;
 pub(super) enum Lane {
     /// Point reads, fetches and other reads of one bounded page.
     Short,
-    /// Queries, downcasts and long scans.
+    /// Queries, downcasts and scans, which can run much application code.
     Queries,
     /// The trials of a full node. They have one thread, because they must be decided in order.
     Trials,
@@ -30,7 +28,6 @@ impl Lane {
         match read {
             Read::InLayout { read, .. } => Lane::of(read),
             Read::Get { .. } | Read::RequestKey { .. } | Read::Usage { .. } => Lane::Short,
-            Read::Scan { limit, .. } if *limit <= SHORT_SCAN_ROWS => Lane::Short,
             Read::Scan { .. }
             | Read::Remainders { .. }
             | Read::FailedImports { .. }

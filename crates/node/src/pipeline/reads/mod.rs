@@ -216,19 +216,20 @@ impl Readers {
         bytes_max: usize,
         version: Option<u16>,
     ) -> Result<EventPage, ReadError> {
-        let wanted = EventsRequest {
+        let mut wanted = EventsRequest {
             stream,
             from,
             bytes_max,
-            version,
+            version: None,
         };
-        match version {
-            Some(_) => {
-                self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
-                    .await
-            }
-            None => self.dispatch(|reply| Job::Events(wanted.clone(), reply)).await,
+        // Only a page that needs application code waits for the threads of queries.
+        let page = self.dispatch(|reply| Job::Events(wanted.clone(), reply)).await?;
+        if version.is_none_or(|version| page.events.iter().all(|event| event.version <= version)) {
+            return Ok(page);
         }
+        wanted.version = version;
+        self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
+            .await
     }
 
     /// Reads events from a stream as encoded record batches.

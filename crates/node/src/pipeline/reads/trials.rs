@@ -76,13 +76,12 @@ impl Reader {
         self.credits.grant(|deleted| {
             requests.iter().all(|request| {
                 let shared = self.shared.read();
-                shared.machine.frees_space(
-                    request,
-                    deleted,
-                    &shared.state,
-                    &mut self.applications,
-                    &mut self.converter,
-                )
+                if shared.machine.has_session_reply(request) {
+                    return true;
+                }
+                let (machine, rows) = (shared.machine.copy_for_trial(), shared.state.read_version());
+                drop(shared);
+                machine.frees_space(request, deleted, &rows, &mut self.applications, &mut self.converter)
             })
         })
     }

@@ -39,7 +39,7 @@ pub(crate) async fn count(watch: StateWatch, clocks: Clocks, shared: Arc<RwLock<
     }
 }
 
-/// Counts the timers that are due at `now` and publishes the result. Returns how long the state was locked.
+/// Counts the timers that are due at `now` and publishes the result. Returns how long that took.
 fn count_at(
     watch: &StateWatch,
     shared: &RwLock<SharedState>,
@@ -49,12 +49,12 @@ fn count_at(
     let clock = &watch.environment.clock;
     let (mut total, mut busy, mut next) = (0, Duration::ZERO, Some(Vec::new()));
     while let Some(cursor) = next.filter(|_| !watch.is_stopping()) {
-        let shared = shared.read();
+        let rows = shared.read().state.read_version();
         // Exclude the wait for the lock. Waiting delays no other task, and during a backlog it takes longer than
         // counting.
         let start = clock.now();
         let count;
-        (count, next) = Machine::count_due_timers(&shared.state, now, &cursor, PAGE_TIMERS)?;
+        (count, next) = Machine::count_due_timers(&rows, now, &cursor, PAGE_TIMERS)?;
         busy += clock.now() - start;
         total += count;
         // A partial count is a lower bound. Publish it, so that a new backlog is visible before counting has finished.
