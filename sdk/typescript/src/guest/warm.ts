@@ -4,12 +4,16 @@ import { ANYTHING, librarySchemas, type JsonSchema } from "../schema.js";
 /** The build appends this function to the bundle. It returns JSON samples for each of `librarySchemas`. */
 declare const seachangeSamples: (() => string[][]) | undefined;
 
+/** Zod 4.7 compiles an object's schema at its third use. Every call would do that if the build stopped just before. */
+const REPETITIONS = 8;
+
 export function warmLibraries(): void {
   if (typeof seachangeSamples !== "function") return;
   for (const [position, samples] of seachangeSamples().entries()) {
     for (const sample of samples) {
+      const results = new Set(Array.from({ length: REPETITIONS }, () => resultOf(position, sample)));
       // The build then omits this schema's samples.
-      if (resultOf(position, sample) !== resultOf(position, sample)) throw new Error("a refinement has side effects");
+      if (results.size > 1) throw new Error("a refinement has side effects");
     }
   }
 }
