@@ -117,11 +117,14 @@ fn missing_leader(report: &HealthReport) -> Option<String> {
     finding.map(health::summary)
 }
 
-/// Returns the high latencies of the nodes that have no diagnosis.
+/// Returns the commands that occupy the applier, and the high latencies of the nodes that have no diagnosis.
 fn notices(report: &HealthReport, diagnoses: &[Diagnosis]) -> Vec<String> {
     let latencies = report.findings.iter().filter(|it| it.code == HealthCode::HighLatency);
     let unexplained = latencies.filter(|finding| diagnoses.iter().all(|it| Some(it.node) != finding.node));
-    unexplained.map(|finding| finding.cause.clone()).collect()
+    let busy = report.findings.iter().filter(|it| it.code == HealthCode::ApplierBusy);
+    busy.map(health::summary)
+        .chain(unexplained.map(|finding| finding.cause.clone()))
+        .collect()
 }
 
 fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>) -> String {
