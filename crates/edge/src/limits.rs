@@ -114,7 +114,7 @@ pub const MODULE_UPLOADS_MAX: usize = 2;
 /// The maximum time that a node waits for its local state to reflect an entry that the leader has applied.
 pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
 /// The maximum time that a node spends trying to get an up-to-date catalog, before it uses its local copy or directs
-/// the client to another node.
+/// the client to another node. It waits longer if it has only a few entries to apply.
 pub const CATALOG_TIME_MAX: Duration = Duration::from_millis(500);
 /// The maximum number of committed but unapplied entries at which a node reports that it is ready.
 pub const READY_LAG_MAX: u64 = client::health::thresholds::LAG_ENTRIES_MAX;

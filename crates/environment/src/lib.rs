@@ -17,6 +17,7 @@ pub mod objects;
 mod pace;
 mod random;
 pub mod real;
+mod shares;
 mod system;
 mod task_group;
 mod tasks;
@@ -57,6 +58,8 @@ pub mod channel {
     pub use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
     /// Exempts a wait from tokio's cooperative budget. It has no effect in the simulator.
     pub use tokio::task::unconstrained;
+
+    pub use crate::shares::Shares;
 }
 
 /// A node's access to time, tasks, randomness and I/O. Clones share the same resources.

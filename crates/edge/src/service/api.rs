@@ -373,7 +373,12 @@ impl Api {
         };
         // The node stays parked for a moment after it has loaded the code, so check before and after the wait.
         let was_loading = self.cluster.is_loading_code();
-        let is_late = timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh).await != Ok(true);
+        let mut fresh = std::pin::pin!(fresh);
+        let mut result = timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh.as_mut()).await;
+        if result.is_err() && is_applying_few(&self.cluster.status()) {
+            result = timeout(&self.environment, 6 * limits::CATALOG_TIME_MAX, fresh).await;
+        }
+        let is_late = result != Ok(true);
         let is_loading = was_loading || self.cluster.is_loading_code();
         // Read the status first, so that the catalog is never older than the returned index.
         let status = self.cluster.status();
@@ -448,4 +453,10 @@ impl Now {
     pub(crate) fn to_wall_clock(self, time: TimeMs) -> u64 {
         time.0.saturating_sub(self.ahead_ms)
     }
+}
+
+/// Returns whether a node lags only by the entries that can be in flight. If they are expensive, so does every other node.
+fn is_applying_few(status: &machine::Status) -> bool {
+    const ENTRIES_MAX: u64 = 64;
+    status.parked.is_none() && (1..=ENTRIES_MAX).contains(&status.committed.0.saturating_sub(status.applied.0))
 }

@@ -20,6 +20,8 @@ use crate::limits;
 const UNCHARGED_BYTES: usize = 8 << 10;
 /// The declared size up to which a body uses the reserve.
 const SMALL_BODY_BYTES: usize = 64 << 10;
+/// The declared size up to which a body does not share the pool of the largest ones.
+const MEDIUM_BODY_BYTES: usize = 1 << 20;
 /// The time without enough progress after which an upload ends, if others wait for its memory.
 pub(crate) const CONTENDED_STALL_MAX: Duration = Duration::from_secs(5);
 
@@ -54,8 +56,15 @@ pub(crate) async fn read(
     let is_bulk = bytes_max > limits::DOCUMENT_BODY_BYTES_MAX
         && !api.is_operator_request
         && declared.is_none_or(|bytes| bytes > SMALL_BODY_BYTES);
-    let pool = if is_bulk { &api.bodies.bulk } else { &api.bodies.reserve };
-    let mut arrived = BodyBuffer::default();
+    let pool = match declared {
+        _ if !is_bulk => &api.bodies.reserve,
+        Some(..=MEDIUM_BODY_BYTES) => &api.bodies.medium,
+        Some(_) | None => &api.bodies.bulk,
+    };
+    let mut arrived = BodyBuffer {
+        declared: declared.filter(|bytes| *bytes <= bytes_max),
+        ..BodyBuffer::default()
+    };
     let ended = arrived.receive(api, &mut body, bytes_max, pool).await;
     match ended {
         // No accepted format starts with the gzip magic bytes, so a gzip body can be detected without
@@ -156,6 +165,7 @@ struct BodyBuffer {
     /// The first chunk. Most bodies have only one chunk, which then needs no copy.
     first: Bytes,
     joined: BytesMut,
+    declared: Option<usize>,
     charge: Charge,
     /// Whether the next chunk is not read until there is memory for the previous one.
     awaits_memory: bool,
@@ -210,8 +220,9 @@ impl BodyBuffer {
         loop {
             if self.bytes() > UNCHARGED_BYTES {
                 self.awaits_memory = true;
-                let bytes = self.bytes();
-                self.charge.grow_to(bytes, pool).await;
+                // If many large bodies were charged in steps, each would wait with a part, and only one could stall at a time.
+                let declared = self.declared.filter(|_| self.bytes() > SMALL_BODY_BYTES).unwrap_or(0);
+                self.charge.grow_to(self.bytes().max(declared), pool).await;
                 self.awaits_memory = false;
             }
             let Some(frame) = body.frame().await else {

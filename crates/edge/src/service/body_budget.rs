@@ -11,6 +11,8 @@ use futures::future::{Either, select};
 /// The pools of the budget. Bulk uploads cannot use the reserve, so they never delay small and operator requests.
 pub(crate) struct BodyBudget {
     pub bulk: Pool,
+    /// For batches of a moderate size, so that they do not wait behind the largest uploads.
+    pub medium: Pool,
     pub reserve: Pool,
     /// A separate pool, because a body holds its compressed form while it waits for this one.
     pub decompressed: Pool,
@@ -40,7 +42,8 @@ struct Waiter<'a>(&'a AtomicUsize);
 impl BodyBudget {
     pub fn new(bytes_max: usize) -> BodyBudget {
         BodyBudget {
-            bulk: Pool::new(bytes_max / 2),
+            bulk: Pool::new(bytes_max / 8 * 3),
+            medium: Pool::new(bytes_max / 8),
             reserve: Pool::new(bytes_max / 4),
             decompressed: Pool::new(bytes_max / 4),
         }
@@ -125,7 +128,7 @@ mod tests {
 
     #[test]
     fn one_body_may_exceed_a_full_pool() {
-        let budget = BodyBudget::new(600);
+        let budget = BodyBudget::new(800);
         let [mut first, mut second, mut small] = [(); 3].map(|()| Charge::default());
         let grows = |charge: &mut Charge, bytes, pool| charge.grow_to(bytes, pool).now_or_never().is_some();
         assert!(grows(&mut first, 150, &budget.bulk) && grows(&mut second, 150, &budget.bulk));

@@ -470,6 +470,10 @@ impl Commands for Fake {
         requests.into_iter().map(&mut response).collect()
     }
 
+    fn leader_term(&self) -> machine::LeaderTerm {
+        machine::LeaderTerm::default()
+    }
+
     fn propose_in(
         &self,
         _: machine::LeaderTerm,

@@ -92,7 +92,7 @@ impl From<SubmitError> for BatchError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
-/// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
+/// The uninterrupted period in which a leader has accepted requests. They are proposed only in that period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LeaderTerm {
     /// The term in which this node is the leader.
@@ -100,6 +100,8 @@ pub struct LeaderTerm {
     /// Number of fences so far ([`crate::Service::fences`]). Requests after a fence are void, so a request that was
     /// accepted before a fence must not be proposed later.
     pub fences: u64,
+    /// Number of proposals that Raft has rejected. A later request of the same client must not overtake a rejected one.
+    pub rejections: u64,
 }
 
 /// Submits commands and control entries to the log. Only the leader accepts them.
@@ -121,6 +123,8 @@ pub trait Commands: Send + Sync {
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>>;
     /// Proposes a control entry and waits for its result.
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>>;
+    /// Returns the current period. It is meaningful only while this node is the leader.
+    fn leader_term(&self) -> LeaderTerm;
     /// Queues a control entry of clients before it returns, and returns its pending result. The entries of one
     /// `leader_term` are applied in the order of these calls, and none is applied without the earlier ones.
     ///

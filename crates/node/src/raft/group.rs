@@ -1,14 +1,16 @@
 //! This node's handle to the Raft group, expressed in Seachange's own types.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use environment::channel::oneshot::{self, error::TryRecvError};
 use environment::metrics::Counter;
 use futures::FutureExt;
 use futures::future::{Either, select};
-use machine::{Index, NodeId, Role, Term};
+use machine::{Index, LeaderTerm, NodeId, Role, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::impls::{BasicNode, ProgressResponder};
@@ -69,6 +71,8 @@ pub struct Group {
     /// A counter that ends the waits for all earlier proposals when it advances.
     abandoned: Arc<Progress>,
     heartbeats: Arc<Counter>,
+    /// See [`LeaderTerm::rejections`].
+    rejections: Arc<Counter>,
 }
 
 /// The reason that the Raft group could not be started.
@@ -214,6 +218,7 @@ impl Group {
             core_wait,
             abandoned: Arc::default(),
             heartbeats: Arc::default(),
+            rejections: Arc::default(),
         })
     }
 
@@ -290,22 +295,50 @@ impl Group {
         Ok(self.proposal(completed))
     }
 
-    /// Like [`Group::propose`], but only if this node is the leader in the given term. Entries proposed in one term are
-    /// committed in order and without gaps, because an entry is never committed without the earlier entries of its
-    /// term.
+    /// Returns the current period of a leader's term.
+    pub fn period(&self, term: Term, fences: u64) -> LeaderTerm {
+        let rejections = self.rejections.get();
+        LeaderTerm {
+            term,
+            fences,
+            rejections,
+        }
+    }
+
+    /// Like [`Group::propose`], but only in the given period. Its entries are committed in order and without gaps, if each
+    /// call begins after the previous one has returned.
     ///
     /// # Errors
-    /// Fails if Raft has stopped.
-    pub async fn propose_in(&self, term: Term, payload: Bytes) -> Result<Proposal, GroupError> {
+    /// Fails if the entry was not appended.
+    pub async fn propose_in(&self, period: LeaderTerm, payload: Bytes) -> Result<Proposal, GroupError> {
         self.require_not_deposed()?;
+        if period.rejections != self.rejections.get() {
+            return Err(GroupError::NotLeader);
+        }
         let (responder, completed) = ProgressResponder::complete_only();
-        self.raft
-            .write(Payload(payload))
-            .responder(responder)
-            .with_leader(term.0)
-            .await
-            .map_err(refused)?;
-        Ok(self.proposal(completed))
+        let write = self.raft.write(Payload(payload)).responder(responder);
+        write.with_leader(period.term.0).await.map_err(refused)?;
+        // openraft rejects an entry while the leader has no lease, as after an election, and accepts the next one in the
+        // same term. It has decided when it has handled a later message.
+        let mut proposal = self.proposal(completed);
+        let generation = proposal.generation;
+        let abandoned = self.abandoned.until(|| self.abandoned.get() != generation);
+        select(pin!(self.raft.with_raft_state(|_| ())), pin!(abandoned)).await;
+        match proposal.completed.try_recv() {
+            Ok(Err(error @ ClientWriteError::ForwardToLeader(_))) => {
+                self.rejections.increment();
+                return Err(client_write_error(error));
+            }
+            Ok(result) => {
+                let (sender, completed) = oneshot::channel();
+                sender.send(result).ok();
+                proposal.completed = completed;
+            }
+            // A closed channel also fails in `outcome`.
+            Err(TryRecvError::Closed) => proposal.completed = oneshot::channel().1,
+            Err(TryRecvError::Empty) => {}
+        }
+        Ok(proposal)
     }
 
     fn proposal(&self, completed: Completion) -> Proposal {
@@ -636,7 +669,7 @@ impl Proposal {
     /// # Errors
     /// See [`GroupError`].
     pub async fn outcome(self) -> Result<(Index, Applied), GroupError> {
-        let abandoned = std::pin::pin!(self.abandoned.until(|| self.abandoned.get() != self.generation));
+        let abandoned = pin!(self.abandoned.until(|| self.abandoned.get() != self.generation));
         let Either::Left((completed, _)) = select(self.completed, abandoned).await else {
             return Err(GroupError::Unknown(
                 "the leader stalled and was replaced before it applied the entry".to_owned(),

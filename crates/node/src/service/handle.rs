@@ -121,7 +121,7 @@ impl Handle {
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
         if catalog.serves() {
-            Ok(LeaderTerm { term, fences })
+            Ok(self.group.period(term, fences))
         } else {
             // Report this like a missing leader, so that the request is held until the takeover is decided.
             Err(SubmitError::NotLeader { leader: None })
@@ -465,6 +465,11 @@ impl Commands for Handle {
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
         self.submit_locally_in_order(&requests)
+    }
+
+    fn leader_term(&self) -> LeaderTerm {
+        let fences = self.applied_state.catalog().cluster.service.fences;
+        self.group.period(self.group.leader_term().unwrap_or_default(), fences)
     }
 
     fn propose_in(

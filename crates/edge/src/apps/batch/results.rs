@@ -37,7 +37,7 @@ impl ResultStream {
     }
 
     /// Starts the response when the first outcome is known. Returns an error if the batch failed before producing any
-    /// result. `holder` is given if the batch's body is charged to the pool for bulk uploads.
+    /// result. `holder` is given if the batch's body is charged to a pool for large uploads.
     pub async fn response(mut self, holder: Option<Api>) -> Result<Response, ApiError> {
         let missing = || {
             ApiError::new(
@@ -115,7 +115,7 @@ fn release_if_unread(api: Api, mut chunks: BoxStream<'static, Chunk>) -> impl St
         loop {
             let place = match timeout(&api.environment, CONTENDED_STALL_MAX, sender.reserve()).await {
                 Ok(Ok(place)) => place,
-                Err(_) if !api.bodies.bulk.is_contended() => continue,
+                Err(_) if !(api.bodies.bulk.is_contended() || api.bodies.medium.is_contended()) => continue,
                 Ok(Err(_)) | Err(_) => return,
             };
             let Either::Left((chunk, _)) = select(chunks.next(), pin!(sender.closed())).await else {

@@ -8,11 +8,11 @@ mod waiting;
 mod window;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use environment::channel::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use environment::channel::{Semaphore, Shares, mpsc, oneshot};
 use environment::timeout;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
@@ -20,7 +20,6 @@ use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducePayloa
 use machine::limits::LARGE_ENTRY_BYTES_MAX;
 use machine::log::codec::Codec;
 use machine::{Body, ConnectionId, Decision, LeaderTerm, Pending, SubmitError};
-use parking_lot::Mutex;
 
 use self::turns::{Selection, Turns};
 use self::waiting::{Client, Waiting};
@@ -37,8 +36,7 @@ pub(super) struct Batcher {
     /// The capacity for queued and in-flight operations, with one permit per byte.
     capacity: Arc<Semaphore>,
     /// The part of the capacity that each topic's commands may hold, because they can stay queued for minutes.
-    command_shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
-    share_bytes: usize,
+    command_shares: Shares,
     connections: AtomicU64,
 }
 
@@ -52,26 +50,11 @@ impl Batcher {
         let connections = AtomicU64::new(COORDINATOR.0 + 1);
         let batcher = Batcher {
             queue,
-            command_shares: Mutex::default(),
-            share_bytes: capacity.available_permits() / 4,
+            command_shares: Shares::new(capacity.available_permits() / 4),
             capacity,
             connections,
         };
         (batcher, waiting)
-    }
-
-    /// Waits until a topic's share has room for a batch of commands. A larger batch takes the whole share.
-    pub(super) async fn reserve_share(&self, topic: &str, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let share = {
-            let mut shares = self.command_shares.lock();
-            shares.retain(|_, share| share.strong_count() > 0);
-            shares.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
-                let share = Arc::new(Semaphore::new(self.share_bytes));
-                shares.insert(topic.to_owned(), Arc::downgrade(&share));
-                share
-            })
-        };
-        share.acquire_many_owned(bytes.min(self.share_bytes) as u32).await.ok()
     }
 
     pub fn new_connection(&self) -> ConnectionId {
@@ -108,7 +91,7 @@ impl Broker {
             return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
         let _share = match request.operation.batch().filter(|_| is_commands) {
-            Some(produce) => self.batcher.reserve_share(&produce.topic, bytes).await,
+            Some(produce) => self.batcher.command_shares.acquire(&produce.topic, bytes).await,
             None => None,
         };
         let bytes = self
@@ -215,10 +198,7 @@ impl<'a> Pipeline<'a> {
                 return Some(delay);
             }
             if self.in_flight.is_empty() && !self.queued.has_returned() {
-                self.leader_term = LeaderTerm {
-                    term: cluster.status().term,
-                    fences: cluster.catalog().cluster.service.fences,
-                };
+                self.leader_term = cluster.leader_term();
             }
             let (requests, selection) = self.queued.take();
             if requests.is_empty() {

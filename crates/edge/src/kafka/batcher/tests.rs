@@ -148,12 +148,3 @@ fn started_batch_has_unknown_outcome() {
     turns.fail(rest, &Code::NOT_LEADER_OR_FOLLOWER.into(), true);
     assert_eq!(result.try_recv().unwrap().unwrap_err().code, Code::REQUEST_TIMED_OUT);
 }
-
-#[test]
-fn one_topic_cannot_fill_the_queue() {
-    use futures::FutureExt;
-    let (batcher, _waiting) = super::Batcher::new(0);
-    let reserve = |topic| batcher.reserve_share(topic, usize::MAX).now_or_never();
-    let held = reserve("slow");
-    assert!(held.is_some() && reserve("slow").is_none() && reserve("other").is_some());
-}

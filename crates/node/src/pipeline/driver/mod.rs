@@ -161,7 +161,8 @@ impl Driver {
     /// Ends a deferral, and returns its requests to the queue. They fail there if the term has ended.
     async fn resume(&mut self) {
         let terms = self.deferred.iter().map(|submission| submission.leader_term);
-        let leader_term = terms.max_by_key(|leader_term| (leader_term.term, leader_term.fences));
+        let leader_term =
+            terms.max_by_key(|leader_term| (leader_term.term, leader_term.fences, leader_term.rejections));
         // If this entry is not applied, the next requests are deferred again.
         self.propose_control(Body::ResumeCommands, leader_term, oneshot::channel().0)
             .await;
@@ -219,7 +220,7 @@ impl Driver {
         if self.applied_state.catalog().cluster.service.fences != leader_term.fences {
             return Err(GroupError::NotLeader);
         }
-        self.group.propose_in(leader_term.term, payload.into()).await
+        self.group.propose_in(leader_term, payload.into()).await
     }
 
     fn proposal_span(&mut self) -> Span {

@@ -33,7 +33,10 @@ fn request(payload: usize) -> Request {
 }
 
 fn of(term: Term) -> LeaderTerm {
-    LeaderTerm { term, fences: 0 }
+    LeaderTerm {
+        term,
+        ..LeaderTerm::default()
+    }
 }
 
 async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {

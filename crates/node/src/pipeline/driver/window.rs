@@ -20,6 +20,8 @@ const BYTES_IN_FLIGHT_MAX: usize = 32 << 20;
 const ENTRIES_PER_ROUND_TRIP: u32 = 16;
 /// The minimum interval between them, because each entry costs about a millisecond of CPU time.
 const SPACING_MIN: Duration = Duration::from_millis(2);
+/// The expected fuel in flight from which entries wait, apart from the fuel that the applier uses during a round trip.
+const FUEL_IN_FLIGHT_MAX: u64 = ENTRIES_IN_FLIGHT_MAX as u64 * TURN_FUEL;
 /// The fuel that an applier uses in a millisecond, approximately.
 const FUEL_PER_MILLISECOND: u64 = 2_000_000;
 
@@ -67,6 +69,12 @@ impl Window {
                 is_enough(commands, bytes)
             })
         };
+        // Further entries would only wait for the applier, ahead of operators and other applications.
+        if self.load.fuel >= FUEL_IN_FLIGHT_MAX + round_trip.as_millis() as u64 * FUEL_PER_MILLISECOND
+            && self.entries > 1
+        {
+            return Verdict::Wait;
+        }
         if self.entries < ENTRIES_IN_FLIGHT_MAX {
             let is_merging = self.load.commands >= BUSY_COMMANDS && self.last_latency < SLOW_LATENCY;
             let is_enough = |commands, bytes| !is_merging || commands >= self.load.commands || bytes >= LARGE_BYTES;
@@ -95,7 +103,7 @@ impl Window {
 
     /// Returns whether the entries in flight leave the network idle. More would only wait ahead of other applications.
     fn has_room(&self, round_trip: Duration) -> bool {
-        let fuel_max = ENTRIES_IN_FLIGHT_MAX as u64 * TURN_FUEL + round_trip.as_millis() as u64 * FUEL_PER_MILLISECOND;
+        let fuel_max = FUEL_IN_FLIGHT_MAX + round_trip.as_millis() as u64 * FUEL_PER_MILLISECOND;
         round_trip >= DISTANT_ROUND_TRIP
             && self.entries < 4 * ENTRIES_PER_ROUND_TRIP as usize
             && self.load.bytes < BYTES_IN_FLIGHT_MAX
@@ -128,7 +136,7 @@ mod tests {
         window.add(load(1), Instant::default());
         window.settle(load(1), latency);
         for _ in 0..ENTRIES_IN_FLIGHT_MAX {
-            assert!(admits(&window, 1));
+            assert_eq!(admits(&window, 1), each.fuel == 0 || window.entries < 2);
             window.add(each, Instant::default());
         }
         window

@@ -25,14 +25,19 @@ pub(super) enum Lane {
 
 impl Lane {
     pub(super) fn of(read: &Read) -> Lane {
+        Lane::query_application(read).map_or(Lane::Short, |_| Lane::Queries)
+    }
+
+    /// Returns the application of a read that needs [`Lane::Queries`].
+    pub(super) fn query_application(read: &Read) -> Option<&str> {
         match read {
-            Read::InLayout { read, .. } => Lane::of(read),
-            Read::Get { .. } | Read::RequestKey { .. } | Read::Usage { .. } => Lane::Short,
-            Read::Scan { .. }
-            | Read::Remainders { .. }
-            | Read::FailedImports { .. }
-            | Read::Query { .. }
-            | Read::QueryWithRetainedTable { .. } => Lane::Queries,
+            Read::InLayout { read, .. } => Lane::query_application(read),
+            Read::Get { .. } | Read::RequestKey { .. } | Read::Usage { .. } => None,
+            Read::Scan { application, .. }
+            | Read::Remainders { application, .. }
+            | Read::FailedImports { application, .. }
+            | Read::Query { application, .. }
+            | Read::QueryWithRetainedTable { application, .. } => Some(application),
         }
     }
 

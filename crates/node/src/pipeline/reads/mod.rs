@@ -115,6 +115,8 @@ struct EventsRequest {
 pub struct Readers {
     /// The queue of each [`Lane`], in the order of its variants.
     queues: Arc<[Queue<Job>; 3]>,
+    /// The places that each application may take in the queue of queries, so that the others wait only for few of them.
+    query_shares: Arc<environment::channel::Shares>,
     dispatched: Arc<AtomicUsize>,
     /// The number of undecided trials.
     trials: Arc<AtomicUsize>,
@@ -155,6 +157,8 @@ impl Readers {
         });
         Readers {
             queues: Arc::new(queues),
+            query_shares: environment::channel::Shares::new(2 * Lane::Queries.threads(environment.system.processors()))
+                .into(),
             dispatched: Arc::default(),
             trials: Arc::default(),
             applied_state: applied_state.clone(),
@@ -178,6 +182,10 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn read(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
+        let _place = match Lane::query_application(&read) {
+            Some(application) => self.query_shares.acquire(application, 1).await,
+            None => None,
+        };
         let has_expiring = !self.applied_state.catalog().expiring.is_empty();
         let now = if has_expiring {
             self.clocks.lower_bound()
