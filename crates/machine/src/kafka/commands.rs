@@ -70,8 +70,11 @@ impl ApplyContext<'_, '_> {
         let requests = self.commands_in(caller, application, records, is_started)?;
         let (index, stream) = (self.index, replies_of(application));
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
+        // The other cluster of a migration may be at level 4, where the retry of a partly run batch is a fatal error.
+        let journal = self.machine.catalog.journals.get(application);
+        let may_divide = journal.is_none_or(|journal| journal.readers.is_empty());
         for (done, (record, request)) in records.iter().zip(requests).enumerate() {
-            if self.machine.defers(Proposer::Kafka, application) {
+            if may_divide && self.machine.defers(Proposer::Kafka, application) {
                 self.commands_left = (records.len() - done) as u32;
                 break;
             }

@@ -136,6 +136,17 @@ mod kafka {
     }
 
     #[test]
+    fn batch_is_atomic_during_a_migration() {
+        use crate::migration::model::journal::{ControlJournal, JournalStep};
+        let mut run = expensive(LEVEL_MAX);
+        let (application, cluster) = ("notes".into(), crate::ClusterId(7));
+        let step = JournalStep::AddReader { cluster };
+        run.control(Body::ControlJournal(ControlJournal { application, step }));
+        assert_eq!(apply(&mut run, [batch(1, &RECORDS), batch(2, &RECORDS)]).1, 3);
+        assert_eq!(replies(&run), 3);
+    }
+
+    #[test]
     fn batch_is_atomic_below_level_5() {
         let mut run = expensive(Level(4));
         assert_eq!(apply(&mut run, [batch(1, &RECORDS[..2])]), (Ok(0), 0));
