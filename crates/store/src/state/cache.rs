@@ -49,6 +49,7 @@ impl Cache {
     }
 
     /// Looks up a key. Returns `Some(None)` if the row is known not to exist, and `None` on a cache miss.
+    #[inline(always)]
     pub(super) fn get(&self, full_key: &HashedKey) -> Option<Option<Row>> {
         let mut shard = self.shards[shard_of(full_key)].lock();
         let found = shard.get(full_key);

@@ -27,6 +27,7 @@ impl ColdReads {
         self.count.swap(0, Ordering::Relaxed)
     }
 
+    #[inline(never)]
     pub(super) fn time<T>(&self, read: impl FnOnce() -> T) -> T {
         let Some(clock) = self.clock.get() else {
             return read();

@@ -108,6 +108,7 @@ impl KeyRange {
 
 impl Gaps {
     /// Removes a gap from the side of `range` at which a scan starts. Returns whether there was such a gap.
+    #[inline(always)]
     pub(super) fn cut(&self, table: TableId, range: &mut KeyRange, reverse: bool) -> bool {
         let Some(gaps) = self.0.get(&table) else {
             return false;
@@ -196,6 +197,7 @@ impl Gaps {
         gaps.insert(start, Gap { end, removed });
     }
 
+    #[inline(always)]
     fn of_table_mut(&mut self, table: TableId) -> &mut TableGaps {
         Arc::make_mut(Arc::make_mut(&mut self.0).entry(table).or_default())
     }

@@ -1,6 +1,6 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hasher};
 use std::ops::Deref;
 
 use bytes::Bytes;
@@ -70,7 +70,10 @@ impl HashedKey {
             full_key: FullKey::new(table, key),
             hash: 0,
         };
-        hashed.hash = HASHER.hash_one(&*hashed.full_key);
+        // `hash_one` would also hash the slice's length, which only separates consecutive fields.
+        let mut hasher = HASHER.build_hasher();
+        hasher.write(&hashed.full_key);
+        hashed.hash = hasher.finish();
         hashed
     }
 

@@ -54,6 +54,7 @@ impl Default for Rows {
 impl Rows {
     /// Returns the latest write to a key, or `None` if it is not in memory. `Some(None)` means that the row was
     /// deleted.
+    #[inline(always)]
     pub(super) fn get(&self, key: &HashedKey) -> Option<Option<&Hashed>> {
         let location = self.locate(key)?;
         Some(layer(&self.new, &self.frozen, location.layer.wrapping_sub(self.oldest))?.row(location.at))

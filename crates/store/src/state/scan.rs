@@ -111,7 +111,7 @@ impl Walk<'_, '_> {
         self.record_gap(Some(key));
         self.stopped = !(self.visit)(key, row);
         self.rows += 1;
-        if self.rows < STATE_SCAN_RECORDED_ROWS {
+        if !self.stopped && self.rows < STATE_SCAN_RECORDED_ROWS {
             self.rest.start_after(key, self.scan.reverse);
         }
         !self.stopped
