@@ -20,9 +20,9 @@ pub(super) use prologue::Prologue;
 const CHUNK_BYTES: usize = 4 << 10;
 
 /// The number of compared bytes after which writes are tracked instead. Comparing them takes about as long as protecting
-/// the heap and handling the faults of a typical call.
+/// the heap.
 #[cfg(target_os = "linux")]
-const COMPARED_BYTES_MAX: usize = 4 << 20;
+const COMPARED_BYTES_MAX: usize = 1 << 20;
 
 /// The operands of the copy. Both ranges are within the memory, and do not overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,14 +55,19 @@ impl Restoration {
         memory.copy_within(source, self.heap + offsets.start);
     }
 
-    /// Copies the chunks that differ. Reading the others does not give the instance private copies of their pages.
-    fn copy_differences(self, memory: &mut [u8]) {
-        for start in (0..self.bytes).step_by(CHUNK_BYTES) {
-            let end = self.bytes.min(start + CHUNK_BYTES);
+    /// Copies the chunks that differ, and returns an address in each. Reading the others does not give the instance private
+    /// copies of their pages.
+    fn copy_differences(self, memory: &mut [u8]) -> Vec<usize> {
+        let (mut changed, mut start) = (Vec::new(), 0);
+        while start < self.bytes {
+            let end = ((self.heap + start + 1).next_multiple_of(CHUNK_BYTES) - self.heap).min(self.bytes);
             if memory[self.heap..][start..end] != memory[self.snapshot..][start..end] {
                 self.copy(memory, start..end);
+                changed.push(self.heap + start);
             }
+            start = end;
         }
+        changed
     }
 }
 
@@ -96,9 +101,10 @@ impl HeapReset {
         if self.copy_tracked(restoration, memory.data_mut(&mut *store)) {
             return;
         }
-        restoration.copy_differences(memory.data_mut(&mut *store));
+        #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+        let changed = restoration.copy_differences(memory.data_mut(&mut *store));
         #[cfg(target_os = "linux")]
-        self.start_tracking(restoration, memory, store);
+        self.start_tracking(restoration, &changed, memory, store);
     }
 
     /// Allows the host to write to a range of the memory while the guest is not running.
@@ -113,12 +119,20 @@ impl HeapReset {
 
 #[cfg(target_os = "linux")]
 impl HeapReset {
-    fn start_tracking(&mut self, restoration: Restoration, memory: Memory, store: &mut Store<Guest>) {
+    fn start_tracking(
+        &mut self,
+        restoration: Restoration,
+        changed: &[usize],
+        memory: Memory,
+        store: &mut Store<Guest>,
+    ) {
         let Restoration { heap, snapshot, bytes } = restoration;
         self.compared_bytes += bytes;
         if self.compared_bytes >= COMPARED_BYTES_MAX {
             self.compared_bytes = 0;
-            let tracker = tracker::Tracker::start(memory, store, heap.min(snapshot)..heap.max(snapshot) + bytes);
+            // The next calls probably write the same pages as the last one, and a fault costs as much as copying dozens.
+            let range = heap.min(snapshot)..heap.max(snapshot) + bytes;
+            let tracker = tracker::Tracker::start(memory, store, range, changed);
             self.tracked = tracker.map(|tracker| (restoration, tracker));
         }
     }

@@ -35,28 +35,46 @@ struct Pages {
 }
 
 impl Tracker {
-    /// Starts to track the pages that overlap `range`. Returns `None` if they cannot be protected.
-    pub(super) fn start(memory: Memory, store: &mut Store<Guest>, range: Range<usize>) -> Option<Tracker> {
+    /// Starts to track the pages that overlap `range`. The pages of the offsets in `written` count as written from the start.
+    /// Returns `None` if those are too many, or if the others cannot be protected.
+    pub(super) fn start(
+        memory: Memory,
+        store: &mut Store<Guest>,
+        range: Range<usize>,
+        written: &[usize],
+    ) -> Option<Tracker> {
         let (base, page_bytes) = (memory.data_ptr(&*store).expose_provenance(), rustix::param::page_size());
         let (first, end) = (range.start / page_bytes, range.end.div_ceil(page_bytes));
         if base % page_bytes != 0 || end * page_bytes > memory.data_size(&*store) {
+            return None;
+        }
+        let mut is_written = vec![false; end - first];
+        for offset in written {
+            *is_written.get_mut((offset / page_bytes).checked_sub(first)?)? = true;
+        }
+        let written_count = is_written.iter().filter(|it| **it).count();
+        if written_count > WRITTEN_PAGES_MAX {
             return None;
         }
         let tracker = Tracker(Arc::new(Pages {
             base,
             start: first * page_bytes,
             page_bytes,
-            is_written: (first..end).map(|_| AtomicBool::new(false)).collect(),
-            written_count: AtomicUsize::new(0),
+            is_written: is_written.iter().copied().map(AtomicBool::new).collect(),
+            written_count: AtomicUsize::new(written_count),
         }));
         let pages = tracker.0.clone();
         // SAFETY: The handler uses only atomics and a system call, so it is async-signal-safe. Wasmtime passes it the
         // kernel's `siginfo_t` of SIGSEGV, SIGBUS, SIGILL or SIGFPE, all of which have `si_addr`.
         unsafe { store.set_signal_handler(move |_, info, _| pages.handle_fault((*info).si_addr().addr())) };
-        tracker
-            .0
-            .protect(0..end - first, MprotectFlags::READ)
-            .then_some(tracker)
+        let mut page = 0;
+        for run in is_written.chunk_by(|a, b| a == b) {
+            if !run[0] && !tracker.0.protect(page..page + run.len(), MprotectFlags::READ) {
+                return None;
+            }
+            page += run.len();
+        }
+        Some(tracker)
     }
 
     /// Returns whether so many pages were written that all of them count as written.
