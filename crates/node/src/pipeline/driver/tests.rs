@@ -51,7 +51,8 @@ async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
 
 async fn submit_in(handle: &Handle, leader_term: Term, request: &Request) -> Result<Reply, SubmitError> {
     let packed = PackedRequests::from(std::slice::from_ref(request));
-    let (submission, replies) = handle.admission.admit(packed, of(leader_term), None).unwrap();
+    let period = handle.group.period(leader_term, 0);
+    let (submission, replies) = handle.admission.admit(packed, period, None).unwrap();
     handle.events.send(Event::Submit(submission)).ok().unwrap();
     let replies = replies.await.unwrap().map_err(|failed| failed.error);
     replies.map(|mut replies| replies.remove(0))
