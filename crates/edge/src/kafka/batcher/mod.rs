@@ -28,7 +28,7 @@ use super::{Broker, kafka_error};
 
 /// The space that an operation may need in addition to the largest batch, for its caller and its names.
 const OVERHEAD_BYTES_MAX: usize = 16 << 10;
-/// The connection of the operations that the coordinator proposes by itself.
+/// The connection of the operations that the coordinator proposes automatically.
 pub(super) const COORDINATOR: ConnectionId = ConnectionId(0);
 
 pub(super) struct Batcher {

@@ -114,7 +114,7 @@ impl Turns {
         Some(waiting)
     }
 
-    /// Removes the operations of the next entry, and returns its requests. There are none if all must wait.
+    /// Removes the operations of the next entry, and returns its requests. The list is empty if all must wait.
     pub fn take(&mut self) -> (Vec<Request>, Selection) {
         // One position is reserved for the operation that resumes.
         let has_room = |it: &Selection| it.bytes < BATCH_TARGET_BYTES && it.work < ENTRY_COMMANDS_MAX - 1;

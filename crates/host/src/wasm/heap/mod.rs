@@ -130,7 +130,7 @@ impl HeapReset {
         self.compared_bytes += bytes;
         if self.compared_bytes >= COMPARED_BYTES_MAX {
             self.compared_bytes = 0;
-            // The next calls probably write the same pages as the last one, and a fault costs as much as copying dozens.
+            // The next calls probably write the same pages. Copying those is cheaper than handling a fault for each.
             let range = heap.min(snapshot)..heap.max(snapshot) + bytes;
             let tracker = tracker::Tracker::start(memory, store, range, changed);
             self.tracked = tracker.map(|tracker| (restoration, tracker));
