@@ -161,7 +161,11 @@ impl Sender {
     fn outcome(&self, response: Result<CommandReply, Error>) -> Outcome {
         let reply = match response {
             Ok(reply) => reply,
-            Err(error) => return self.failure(&error),
+            Err(error) => {
+                let code = error.code().name().to_owned();
+                self.shared.history.lock().command_errors.insert(code);
+                return self.failure(&error);
+            }
         };
         self.shared.history.lock().record_write(reply.index);
         match reply.outcome {

@@ -1,6 +1,6 @@
 //! The history of the clients' requests and responses, in simulated time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::oracles::linearizable::{Action, Operation};
 use crate::world::Nanos;
@@ -39,6 +39,8 @@ pub struct History {
     pub stale_read: Option<String>,
     /// The number of failed requests, by error code.
     pub errors: BTreeMap<String, u64>,
+    /// The error codes of failed commands, which `errors` also counts.
+    pub command_errors: BTreeSet<String>,
 }
 
 /// A handle to a recorded operation on a register.

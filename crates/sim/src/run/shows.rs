@@ -83,6 +83,7 @@ impl Run {
             }
             Topic::Levels => self.of_each(|catalog| catalog.cluster.level.to_string()),
             Topic::Errors => self.shared.history.lock().errors.keys().cloned().collect(),
+            Topic::CommandErrors => self.shared.history.lock().command_errors.iter().cloned().collect(),
             Topic::Status => {
                 let (admin, environment) = (self.operator.admin().clone(), self.operator_process.environment.clone());
                 let request = async move { health::problems(&admin, &environment).await };

@@ -141,6 +141,8 @@ pub enum Topic {
     Levels,
     /// The kinds of errors that clients received.
     Errors,
+    /// The kinds of errors that clients received for commands.
+    CommandErrors,
     /// The problems that `seachange status --check` reports.
     Status,
     /// The restorable ranges of the continuous backup, once it has caught up and passed its checks.

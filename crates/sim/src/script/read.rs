@@ -334,6 +334,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["elections"] => Topic::Elections,
         ["levels"] => Topic::Levels,
         ["errors"] => Topic::Errors,
+        ["command-errors"] => Topic::CommandErrors,
         ["status"] => Topic::Status,
         ["backup"] => Topic::Backup,
         ["tiering"] => Topic::Tiering,

@@ -48,6 +48,7 @@ impl fmt::Display for Topic {
             Topic::Elections => out.write_str("elections"),
             Topic::Levels => out.write_str("levels"),
             Topic::Errors => out.write_str("errors"),
+            Topic::CommandErrors => out.write_str("command-errors"),
             Topic::Status => out.write_str("status"),
             Topic::Backup => out.write_str("backup"),
             Topic::Tiering => out.write_str("tiering"),
