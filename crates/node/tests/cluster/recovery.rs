@@ -81,7 +81,12 @@ fn recovery_from_two_of_five_excludes_lost_nodes() {
             "{error:?}"
         );
         let at: Index = recover("a", &a).await.expect("it is the only voter").index;
-        let error = recover("a", &a).await.unwrap_err();
+        assert_eq!(recover("a", &a).await.expect("a repetition succeeds").index, at);
+        let earlier = Survivor {
+            last: (Index(a.last.0.0 - 1), a.last.1),
+            ..a.clone()
+        };
+        let error = recover("a", &earlier).await.unwrap_err();
         assert!(matches!(error, RecoveryError::StalePlan(_)), "{error:?}");
         let a = world.start("a", &[1], None).await;
         assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");

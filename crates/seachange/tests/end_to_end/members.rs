@@ -145,9 +145,8 @@ async fn cluster_recovers_from_one_of_three() {
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
     assert!(refused.contains(&survivor), "{refused}");
     let plan = file("plan.json", plan);
-    line.ok(&["recover", "apply", &plan, "--data", &data]);
-    let error = line.fails(1, &["recover", "apply", &plan, "--data", &data]);
-    assert!(error.contains("plan again"), "{error}");
+    let applied = line.ok(&["recover", "apply", &plan, "--data", &data]);
+    assert_eq!(line.ok(&["recover", "apply", &plan, "--data", &data]), applied);
     // Alternatively, a new cluster can be restored from the survivor's data, without forcing the old one.
     let restored = directory.path().join("restored").display().to_string();
     let result = line.ok(&["restore", "--from", &data, "--data", &restored]);

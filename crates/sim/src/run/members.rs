@@ -14,7 +14,7 @@ use store::state::{Backend, Error as BackendError};
 use super::Run;
 use crate::fleet::{FIRST, Machine, Number, PEER_PORT, data, name};
 use crate::script::{Action, Area, NodeSelector};
-use crate::world::{Host, JournalBackend, Nanos, SECOND};
+use crate::world::{Host, JournalBackend, Nanos, SECOND, SimDisk};
 
 /// The time limit for a recovery.
 pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
@@ -156,34 +156,36 @@ impl Run {
 
     pub(super) fn data_directories(&self, numbers: &[Number]) -> Vec<DataDirectory> {
         let machines = numbers.iter().filter_map(|number| self.fleet.machine(*number));
-        let environment = |machine: &Machine| Environment {
-            disk: machine.offline_disk(),
-            ..self.operator_process.environment.clone()
+        let directory = |machine: &Machine| DataDirectory {
+            environment: Environment {
+                disk: machine.offline_disk(),
+                ..self.operator_process.environment.clone()
+            },
+            disk: machine.disk.clone(),
         };
-        machines
-            .map(environment)
-            .map(DataDirectory)
-            .filter(DataDirectory::has_joined)
-            .collect()
+        machines.map(directory).filter(DataDirectory::has_joined).collect()
     }
 }
 
 /// The data directory of a stopped node.
-pub(super) struct DataDirectory(Environment);
+pub(super) struct DataDirectory {
+    environment: Environment,
+    disk: SimDisk,
+}
 
 impl DataDirectory {
     /// Returns whether the directory's node has ever joined the cluster.
     fn has_joined(&self) -> bool {
-        let identity = identity::read(&*self.0.disk, &data()).ok().flatten();
+        let identity = identity::read(&*self.environment.disk, &data()).ok().flatten();
         identity.is_some_and(|identity| identity.node != NodeId(0))
     }
 
     fn backend(&self, directory: &Path) -> Result<Arc<dyn Backend>, BackendError> {
-        Ok(Arc::new(JournalBackend::open(&self.0.disk, directory)?))
+        Ok(Arc::new(JournalBackend::open(&self.environment.disk, directory)?))
     }
 
     async fn collect(&self) -> Result<node::Survivor, node::RecoveryError> {
-        node::collect(&self.0, |directory: &Path| self.backend(directory), &data()).await
+        node::collect(&self.environment, |directory: &Path| self.backend(directory), &data()).await
     }
 }
 
@@ -206,6 +208,12 @@ pub(super) async fn recover_from(sites: Vec<DataDirectory>, allow_loss: bool) ->
         .find(|(_, survivor)| **survivor == plan.survivor);
     let (site, _) = site.ok_or_else(|| anyhow::anyhow!("the chosen survivor is not among the inspected nodes"))?;
     let (last, how) = plan.to_recovery()?;
-    let recovered = node::recover(&site.0, |directory: &Path| site.backend(directory), &data(), last, how).await;
+    let (backend, data) = (|directory: &Path| site.backend(directory), data());
+    let mut recovered = node::recover(&site.environment, backend, &data, last, how.clone()).await;
+    // The operator does what the error says. After any other error, the members may be started as they were.
+    if matches!(recovered, Err(node::RecoveryError::Interrupted(_))) {
+        site.disk.heal();
+        recovered = node::recover(&site.environment, backend, &data, last, how).await;
+    }
     recovered.map(drop).map_err(anyhow::Error::msg)
 }

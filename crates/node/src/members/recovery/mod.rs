@@ -40,6 +40,9 @@ pub enum RecoveryError {
     /// The log has changed since the plan was made.
     #[error("{0}")]
     StalePlan(String),
+    /// A write has failed, so the node may already be the only voter. Repeating the recovery completes it.
+    #[error("the recovery is incomplete, and may already have taken effect: {0}")]
+    Interrupted(StorageError),
 }
 
 impl<E> From<E> for RecoveryError
@@ -257,7 +260,7 @@ pub(crate) fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryE
 }
 
 /// Makes the stopped node in `data` the only voter of its cluster. Members that are not listed as `dead` become
-/// learners, and vote again once they have caught up.
+/// learners, and vote again once they have caught up. Repeating a recovery succeeds, until the node has started.
 ///
 /// # Errors
 /// Fails if the node is running or is not the planned survivor, if its log has changed since the plan, or on an I/O
@@ -281,7 +284,6 @@ fn recover_boxed<'a>(
 ) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
     Box::pin(async move {
         let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
-
         let recovered = if directory.identity.cluster == planned.cluster {
             force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
         } else {
@@ -290,23 +292,15 @@ fn recover_boxed<'a>(
                 directory.identity.cluster.0, planned.cluster.0
             )))
         };
-        // An earlier run may have been interrupted after it had written the entries.
-        let is_repeated = matches!(recovered, Err(RecoveryError::StalePlan(_)))
-            && directory
-                .log
-                .last()
-                .is_some_and(|(last, _)| last == planned.last.0.next().next())
-            && ends_with_recovery(&directory.log);
         directory.log.shutdown().await;
-        if recovered.is_ok() || is_repeated {
-            cancel_repairs(environment, data)?;
-        }
-        recovered
+        let recovery = recovered?;
+        cancel_repairs(environment, data).map_err(RecoveryError::Interrupted)?;
+        Ok(recovery)
     })
 }
 
 /// Removes everything that would make the survivor wait for other members, because its history is now the cluster's.
-fn cancel_repairs(environment: &Environment, data: &Path) -> Result<(), RecoveryError> {
+fn cancel_repairs(environment: &Environment, data: &Path) -> Result<(), StorageError> {
     let disk = &*environment.disk;
     remove_marker(disk, data, REJOIN_FILE)?;
     remove_marker(disk, data, CONFLICT_FILE)?;
@@ -318,11 +312,17 @@ fn cancel_repairs(environment: &Environment, data: &Path) -> Result<(), Recovery
 /// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know
 /// that it once had more entries.
 pub fn ends_with_recovery(log: &Log) -> bool {
-    let Some((last, _)) = log.last() else { return false };
-    let records = log.read(last, last.next(), RECOVERY_READ_BYTES).unwrap_or_default();
-    let entry = records.last().and_then(raft::entry_of);
-    let entry = entry.and_then(|entry| Entry::from_bytes(entry).ok());
-    entry.is_some_and(|entry| matches!(entry.body, Body::Recover(_)))
+    final_recovery(log).is_some()
+}
+
+/// Returns the log's last entry and its index, if it is a recovery.
+fn final_recovery(log: &Log) -> Option<(Index, Recover)> {
+    let (last, _) = log.last()?;
+    let records = log.read(last, last.next(), RECOVERY_READ_BYTES).ok()?;
+    match Entry::from_bytes(raft::entry_of(records.last()?)?).ok()?.body {
+        Body::Recover(recover) => Some((last, recover)),
+        _ => None,
+    }
 }
 
 /// Returns the last entry before an interrupted recovery of `node`, if the log ends with one.
@@ -358,6 +358,16 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
             directory.identity.node, how.survivor
         )));
     }
+    let (members, catalog) = directory.members()?;
+    // The last checkpoint can predate the founding entry.
+    let level = directory.identity.level.max(catalog.cluster.level);
+    // An earlier run may have been interrupted after it had written both entries.
+    if let Some((index, written)) = final_recovery(&directory.log)
+        && index.0.checked_sub(2) == Some(planned.last.0.0)
+        && written.dead == how.dead
+    {
+        return Ok(Recovery { index, level });
+    }
     let last = directory.last()?;
     if last != planned.last {
         return Err(RecoveryError::StalePlan(format!(
@@ -369,7 +379,6 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
     let vote = directory.log.read_vote();
     // Choose a term above any in which a lost member may have been the leader.
     let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + SKIPPED_TERMS);
-    let (members, catalog) = directory.members()?;
     let mut followers = members.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();
@@ -382,6 +391,21 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
     };
     let recover_entry = raft::machine_record(at.next(), term, recover_entry.to_bytes().into())
         .ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))?;
+    let written = write_records(directory, last, term, vec![members, recover_entry]).await;
+    written.map_err(RecoveryError::Interrupted)?;
+    Ok(Recovery {
+        index: at.next(),
+        level,
+    })
+}
+
+/// Writes the records of a recovery, which begins `term`, after the entry `last`.
+async fn write_records(
+    directory: &DataDirectory,
+    last: (Index, Term),
+    term: Term,
+    records: Vec<Record>,
+) -> Result<(), StorageError> {
     // An interrupted recovery's record is recognized by the saved vote, so remove the record before the vote changes.
     if directory.log.last() != Some(last) {
         wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;
@@ -393,11 +417,6 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
         committed: false,
     };
     directory.log.save_vote(vote)?;
-    let records: Vec<Record> = vec![members, recover_entry];
     wait_for(|done| directory.log.append(records, done)).await?;
-    Ok(Recovery {
-        index: at.next(),
-        // The last checkpoint can predate the founding entry.
-        level: directory.identity.level.max(catalog.cluster.level),
-    })
+    Ok(())
 }

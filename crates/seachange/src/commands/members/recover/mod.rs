@@ -111,8 +111,7 @@ impl Command {
                     .await?;
                 let (last, entry) = plan.to_recovery()?;
                 let recovery = node::recover(&environment, backend, &data, last, entry).await;
-                let node::Recovery { index, level } =
-                    recovery.map_err(|error| CliError::failed(format!("nothing was done: {error}"), ""))?;
+                let node::Recovery { index, level } = recovery.map_err(failure)?;
                 crate::server::departed::clear_mark(&*environment.disk, &data)?;
                 if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
                     output::progress(warning);
@@ -126,6 +125,16 @@ impl Command {
                 ))
             }
         }
+    }
+}
+
+fn failure(error: node::RecoveryError) -> CliError {
+    match error {
+        node::RecoveryError::Interrupted(_) => CliError::failed(
+            error.to_string(),
+            "Correct the cause, and run this command again with the same plan. Do not start any member before it succeeds.",
+        ),
+        _ => CliError::failed(format!("nothing was done: {error}"), ""),
     }
 }
 
