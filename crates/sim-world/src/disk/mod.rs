@@ -178,6 +178,12 @@ impl SimDisk {
         self.state.lock().stalls.insert(kind, until);
     }
 
+    /// Removes the faults that slow down or block calls.
+    pub fn remove_delays(&self) {
+        let is_delay = |fault: &DiskFault| matches!(fault, DiskFault::Slow(_) | DiskFault::ReadsHang);
+        self.state.lock().faults.retain(|fault| !is_delay(fault));
+    }
+
     /// Removes all faults. A sync that is already blocked stays blocked until the scheduled end of its stall.
     pub fn heal(&self) {
         let mut state = self.state.lock();

@@ -194,6 +194,8 @@ impl DataDirectory {
 pub(super) async fn recover_from(sites: Vec<DataDirectory>, allow_loss: bool) -> anyhow::Result<()> {
     let mut survivors = Vec::new();
     for site in &sites {
+        // After its timeout, the recovery would still hold the directory's lock when the node starts.
+        site.disk.remove_delays();
         survivors.push(Survivor::from(site.collect().await.map_err(anyhow::Error::msg)?));
     }
     let is_here = |node: &u64| survivors.iter().any(|survivor| survivor.node == *node);
