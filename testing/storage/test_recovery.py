@@ -29,12 +29,20 @@ class Recovery(BackupCase):
         self.node = survivor
 
     def recover(self, *flags, code=0):
+        summary = self.cli("recover", "collect", f"--data={self.node.data}").stdout
+        (self.workspace.directory / "survivor.json").write_text(summary)
+        self.plan()
+        self.apply(*flags, code=code)
+        return json.loads(summary)
+
+    def plan(self):
         summary, plan = (self.workspace.directory / name for name in ("survivor.json", "plan.json"))
-        summary.write_text(self.cli("recover", "collect", f"--data={self.node.data}").stdout)
         destroyed = [f"--destroyed={name}" for name in "abc" if name != self.node.name]
         plan.write_text(self.cli("recover", "plan", summary, *destroyed).stdout)
-        self.cli("recover", "apply", plan, f"--data={self.node.data}", *flags, code=code)
-        return json.loads(summary.read_text())
+
+    def apply(self, *flags, code=0):
+        plan = self.workspace.directory / "plan.json"
+        return self.cli("recover", "apply", plan, f"--data={self.node.data}", *flags, code=code)
 
     def use_backup(self):
         self.workspace.environment["SEACHANGE_BACKUP_URL"] = self.backup_url
@@ -43,6 +51,8 @@ class Recovery(BackupCase):
         self.lose_majority(self.others[1])
         self.use_backup()
         self.recover()
+        # The operator cannot tell whether an interrupted run has taken effect.
+        self.apply()
         self.start()
         self.check_records(self.node, 0, 1000)
         self.node.until("the comparison", lambda: self.objects("notes/released"))
@@ -84,9 +94,56 @@ class Recovery(BackupCase):
         flip(self.objects("log/*")[-1])
         self.use_backup()
         self.recover(code=1)
-        self.recover("--accept-backup-loss")
+        self.apply("--accept-backup-loss")
         self.start()
         self.await_finding("backup_loss")
+
+    def recover_partially(self):
+        """Leaves the survivor with some of the backup's entries. Returns the damaged page and its original contents."""
+        self.others[1].kill()
+        for count in (200, 500):
+            self.produce(count)
+            self.await_backup()
+        for node in self.workspace.nodes:
+            node.kill()
+        self.node = self.others[1]
+        page = self.objects("log/*")[-1]
+        intact = page.read_bytes()
+        flip(page)
+        self.use_backup()
+        planned = self.recover(code=1)
+        extended = json.loads(self.cli("recover", "collect", f"--data={self.node.data}").stdout)
+        self.assertGreater(extended["last"], planned["last"])
+        return page, intact
+
+    def test_partial_catch_up_continues(self):
+        page, intact = self.recover_partially()
+        page.write_bytes(intact)
+        self.apply()
+        self.start()
+        self.check_records(self.node, 0, 1000)
+
+    def test_partial_catch_up_ends_without_backup(self):
+        self.recover_partially()
+        self.backup.rename(self.backup.with_name("unreachable"))
+        self.assertIn("--accept-backup-loss", self.apply(code=1).stderr)
+        self.apply("--accept-backup-loss")
+
+    def test_start_invalidates_the_plan(self):
+        page, intact = self.recover_partially()
+        page.write_bytes(intact)
+        for node in self.workspace.nodes:
+            node.start(f"--backup-url={self.backup_url}")
+        self.node.until("the quorum", lambda: self.node.status()["leader"])
+        self.node.kill()
+        self.assertIn("plan again", self.apply(code=1).stderr)
+
+    def test_late_backup_plan_warns(self):
+        self.lose_majority(self.others[1])
+        self.recover()
+        self.use_backup()
+        self.plan()
+        self.assertIn("seachange restore", self.apply().stderr)
 
     def test_earlier_epoch_awaits_acceptance(self):
         self.lose_majority(self.others[1])

@@ -6,13 +6,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use environment::BoxFuture;
+use environment::{BoxFuture, Environment};
 use machine::{ClusterId, Index, NodeId, Term};
 use store::log::{Log, Record, Vote};
 use store::state::{Backend, Error as BackendError};
 
 use super::{Bucket, Error, History, Inventory, PageReader};
-use crate::members::recovery::{DataDirectory, OpenBackend, PlannedLog, RecoveryError, Survivor, summarize};
+use crate::members::recovery::{
+    DataDirectory, OpenBackend, PlannedLog, RecoveryError, Survivor, ends_with_recovery, extension, summarize,
+};
 use crate::raft;
 use crate::storage::repair::wait_for;
 
@@ -43,38 +45,51 @@ pub async fn ends(bucket: &Bucket, cluster: ClusterId, epoch: u64) -> Result<Vec
 }
 
 /// Appends the backup's later entries to the log of the stopped `node` in `data`, in place of conflicting uncommitted ones.
-/// Returns `None` without any change if the directory does not have the planned log.
+/// Without a bucket, only reports what an earlier call has appended. Returns `None` without any change if the directory has
+/// neither the planned log nor an extension of it that awaits its recovery.
 ///
 /// # Errors
 /// The node is running, or its files cannot be read or written.
 pub async fn catch_up(
-    bucket: &Bucket,
+    environment: &Environment,
+    bucket: Option<&Bucket>,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     data: &Path,
     node: NodeId,
     planned: PlannedLog,
 ) -> Result<Option<CaughtUp>, RecoveryError> {
-    catch_up_boxed(bucket, &backend, data, node, planned).await
+    catch_up_boxed(environment, bucket, &backend, data, node, planned).await
 }
 
 fn catch_up_boxed<'a>(
-    bucket: &'a Bucket,
+    environment: &'a Environment,
+    bucket: Option<&'a Bucket>,
     backend: OpenBackend<'a>,
     data: &'a Path,
     node: NodeId,
     planned: PlannedLog,
 ) -> BoxFuture<'a, Result<Option<CaughtUp>, RecoveryError>> {
     Box::pin(async move {
-        let directory = DataDirectory::open(bucket.environment(), backend, data, planned.is_damaged).await?;
+        let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
         let caught_up = async {
             let (before, mut backup_end) = (summarize(&directory)?, None);
-            if (before.cluster, before.node, before.last) != (planned.cluster, node, planned.last) {
+            if (before.cluster, before.node) != (planned.cluster, node) {
                 return Ok(None);
             }
-            let shortfall = match extend(bucket, &directory, &before, &mut backup_end).await {
-                Err(Error::Storage(error)) => return Err(error.into()),
-                extended => extended.err(),
+            if before.last == planned.last {
+                extension::record(environment, data, &directory, planned)?;
+            } else if ends_with_recovery(&directory.log)
+                || !extension::is_recorded(environment, data, &directory, planned)?
+            {
+                return Ok(None);
+            }
+            let shortfall = match bucket {
+                Some(bucket) => extend(bucket, &directory, &before, &mut backup_end).await.err(),
+                None => None,
             };
+            if let Some(Error::Storage(error)) = shortfall {
+                return Err(RecoveryError::Interrupted(error));
+            }
             Ok(Some(CaughtUp {
                 survivor: summarize(&directory)?,
                 backup_end,
@@ -110,8 +125,11 @@ async fn extend(
         )));
     };
     *backup_end = Some(end);
-    if end <= survivor.committed || log.term_at(end) == Some(end_term) {
+    if end <= survivor.committed {
         return Ok(());
+    }
+    if log.term_at(end) == Some(end_term) {
+        return Ok(log.save_committed(Some((end, end_term)))?);
     }
     let inventory = Inventory::new(history, Vec::new(), bucket.pages(history, survivor.committed).await?);
     let lacks = |after: Index| Error::Incomplete(format!("the backup's log does not continue after entry {after}"));

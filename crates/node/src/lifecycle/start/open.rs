@@ -218,6 +218,7 @@ async fn check_before_serving(
     stores: &Stores,
 ) -> Result<(), StartError> {
     require_complete_recovery(config, &stores.log, identity)?;
+    recovery::extension::forget(environment, &config.data).map_err(StartError::store)?;
     let catalog = stores.shared.machine.catalog();
     let registered = catalog.cluster.nodes.get(&identity.node);
     let registered = registered.map(|node| node.peer_address.clone());

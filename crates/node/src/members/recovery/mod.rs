@@ -2,6 +2,7 @@
 //! only voter so that the cluster can continue from its data.
 
 mod damaged_log;
+pub(crate) mod extension;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -285,7 +286,13 @@ fn recover_boxed<'a>(
     Box::pin(async move {
         let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
         let recovered = if directory.identity.cluster == planned.cluster {
-            force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
+            match extension::is_recorded(environment, data, &directory, planned) {
+                Ok(is_extended) => {
+                    let how = how.with_nonce(environment.chance.next_u64());
+                    force(&directory, planned, is_extended, how).await
+                }
+                Err(error) => Err(error.into()),
+            }
         } else {
             Err(RecoveryError::OtherCluster(format!(
                 "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
@@ -351,7 +358,13 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
     Ok(is_only_voter.then_some((previous, previous_term)))
 }
 
-async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> Result<Recovery, RecoveryError> {
+/// `is_extended` says that an earlier run with this plan may have added entries of the backup.
+async fn force(
+    directory: &DataDirectory,
+    planned: PlannedLog,
+    is_extended: bool,
+    how: Recover,
+) -> Result<Recovery, RecoveryError> {
     if directory.identity.node != how.survivor {
         return Err(RecoveryError::OtherNode(format!(
             "this directory belongs to node {}, but the plan is for node {}",
@@ -363,7 +376,7 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
     let level = directory.identity.level.max(catalog.cluster.level);
     // An earlier run may have been interrupted after it had written both entries.
     if let Some((index, written)) = final_recovery(&directory.log)
-        && index.0.checked_sub(2) == Some(planned.last.0.0)
+        && (written.held == planned.last.0 || is_extended && index != planned.last.0)
         && written.dead == how.dead
     {
         return Ok(Recovery { index, level });

@@ -33,7 +33,7 @@ pub struct Plan {
 #[serde(deny_unknown_fields)]
 pub struct PlannedBackup {
     pub url: String,
-    /// The backup's last entry, unless it could not be listed.
+    /// The backup's last entry, unless it could not be listed or compared with the survivor's log.
     pub last: Option<u64>,
 }
 

@@ -8,7 +8,7 @@ use node::backup::Bucket;
 use node::backup::catch_up::{CaughtUp, catch_up, ends};
 use server::operator::recovery::PlannedBackup;
 
-use super::{Plan, Survivor, backend};
+use super::{Plan, Survivor, backend, failure};
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::commands::backup::source::{AccessFlags, retry_for};
@@ -81,6 +81,8 @@ impl BackupFlags {
         }
         let last = match own[..] {
             [(_, (last, term))] if (term, last) > (log.last.1, log.last.0) => Some(last.0),
+            // The survivor's entries of a later term may be uncommitted ones that conflict with the backup's.
+            [(_, (last, term))] if term < log.last.1 && last.0 > survivor.committed => None,
             [(_, (last, _))] => {
                 output::progress(format!(
                     "the backup ends at entry {last}, and has nothing that the survivor lacks"
@@ -110,30 +112,22 @@ impl BackupFlags {
             return Ok(());
         };
         let ((log, entry), mut end) = (plan.to_recovery()?, plan.backup.as_ref().and_then(|it| it.last));
-        let (survivor, shortfall) = match self.open(url, environment) {
-            Ok(bucket) => {
-                let caught_up = catch_up(&bucket, backend, data, entry.survivor, log).await;
-                let caught_up = caught_up.map_err(|error| CliError::failed(format!("cannot recover: {error}"), ""))?;
-                // The recovery reports why the directory does not match the plan.
-                let Some(CaughtUp {
-                    survivor,
-                    backup_end,
-                    shortfall,
-                }) = caught_up
-                else {
-                    return Ok(());
-                };
-                let has_shrunk = backup_end.map(|it| it.0) < end;
-                end = end.max(backup_end.map(|it| it.0));
-                (
-                    Survivor::from(survivor),
-                    shortfall
-                        .map(|it| it.to_string())
-                        .or(has_shrunk.then(|| "its last pages have disappeared".to_owned())),
-                )
-            }
-            Err(error) => (plan.survivor.clone(), Some(error.what)),
+        let bucket = self.open(url, environment);
+        let caught_up = catch_up(environment, bucket.as_ref().ok(), backend, data, entry.survivor, log).await;
+        // The recovery reports why the directory does not match the plan.
+        let Some(CaughtUp {
+            survivor,
+            backup_end,
+            shortfall,
+        }) = caught_up.map_err(failure)?
+        else {
+            return Ok(());
         };
+        let (survivor, backup_end) = (Survivor::from(survivor), backup_end.map(|it| it.0));
+        let shortfall = (bucket.err().map(|error| error.what))
+            .or(shortfall.map(|it| it.to_string()))
+            .or((backup_end < end).then(|| "its last pages have disappeared".to_owned()));
+        end = end.max(backup_end);
         let has_changed = (survivor.last, survivor.last_term) != (plan.survivor.last, plan.survivor.last_term);
         if has_changed {
             output::progress(format!(
@@ -146,7 +140,9 @@ impl BackupFlags {
                 let what =
                     format!("the backup ends at entry {end}, but the survivor cannot get all its entries: {reason}");
                 if !accepts_loss {
-                    return Err(newer_backup(what, has_changed).into());
+                    let remedy = "Fix the cause, or use `seachange restore` instead. To recover without them, pass \
+                                  --accept-backup-loss.";
+                    return Err(CliError::failed(what, remedy).with_code("backup_is_newer").into());
                 }
                 output::progress(format!("warning: {what}"));
             }
@@ -160,18 +156,6 @@ impl BackupFlags {
         (plan.committed, plan.survivor) = (plan.committed.max(survivor.committed), survivor);
         Ok(())
     }
-}
-
-fn newer_backup(what: String, has_changed: bool) -> CliError {
-    let again = if has_changed {
-        " Collect and plan again before you repeat this command."
-    } else {
-        ""
-    };
-    let remedy = format!(
-        "Fix the cause, or use `seachange restore` instead. To recover without them, pass --accept-backup-loss.{again}"
-    );
-    CliError::failed(what, remedy).with_code("backup_is_newer")
 }
 
 /// Fails if the backup was not compared because of wrong credentials, which the operator can correct. Otherwise, warns.

@@ -113,6 +113,14 @@ impl Command {
                 let recovery = node::recover(&environment, backend, &data, last, entry).await;
                 let node::Recovery { index, level } = recovery.map_err(failure)?;
                 crate::server::departed::clear_mark(&*environment.disk, &data)?;
+                let end = plan.backup.as_ref().and_then(|it| it.last);
+                // The entry before `index` is the new membership.
+                if let Some(end) = end.filter(|end| end.saturating_add(1) >= index.0 && !accept_backup_loss) {
+                    output::progress(format!(
+                        "warning: the backup ends at entry {end}, but the survivor was already recovered without its last \
+                         entries. To keep them, use `seachange restore` instead of starting the survivor."
+                    ));
+                }
                 if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
                     output::progress(warning);
                 }
