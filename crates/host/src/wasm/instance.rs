@@ -111,9 +111,7 @@ impl Instance {
                 "an application's start function trapped ({trap:?}), although it passed the module's self-test"
             )),
         })?;
-        // Most calls change few pages. An instance runs only one query, and its first call needs no reset.
-        let prologue = module.prologue.filter(|_| function != Function::Query);
-        instance.sandbox.heap = prologue.map(HeapReset::new);
+        instance.sandbox.heap = module.prologue.and_then(|prologue| HeapReset::new(prologue, function));
         Ok(instance)
     }
 

@@ -13,11 +13,16 @@ use std::ops::Range;
 
 use wasmtime::{Memory, Store};
 
+use super::abi::Function;
 use super::guest::Guest;
 pub(super) use prologue::Prologue;
 
 /// The unit in which the heap is compared with its snapshot, in bytes.
 const CHUNK_BYTES: usize = 4 << 10;
+
+/// The size from which the host resets the heap between commands. A command writes about half of the pages of a smaller heap,
+/// and an entry has too few commands to repay the system calls that protect the others.
+const COMMAND_HEAP_BYTES_MIN: usize = 1 << 20;
 
 /// The number of compared bytes after which writes are tracked instead. Comparing them takes about as long as protecting
 /// the heap.
@@ -74,6 +79,8 @@ impl Restoration {
 /// The state of one instance's resets. It must be dropped before the instance's store.
 pub(super) struct HeapReset {
     prologue: Prologue,
+    /// The guest restores a smaller heap itself.
+    bytes_min: usize,
     #[cfg(target_os = "linux")]
     compared_bytes: usize,
     /// The pages that were written since a restoration. All others are still as it left them.
@@ -82,19 +89,27 @@ pub(super) struct HeapReset {
 }
 
 impl HeapReset {
-    pub(super) fn new(prologue: Prologue) -> HeapReset {
-        HeapReset {
+    /// Returns `None` for a query, because its instance runs only one call, which needs no reset.
+    pub(super) fn new(prologue: Prologue, function: Function) -> Option<HeapReset> {
+        let bytes_min = match function {
+            Function::Apply => COMMAND_HEAP_BYTES_MIN,
+            Function::Migrate => 0,
+            Function::Query => return None,
+        };
+        Some(HeapReset {
             prologue,
+            bytes_min,
             #[cfg(target_os = "linux")]
             compared_bytes: 0,
             #[cfg(target_os = "linux")]
             tracked: None,
-        }
+        })
     }
 
     /// Restores the heap. The guest's `buffer` must run next.
     pub(super) fn run(&mut self, memory: Memory, store: &mut Store<Guest>) {
-        let Some(restoration) = Restoration::next(self.prologue, memory.data(&*store)) else {
+        let restoration = Restoration::next(self.prologue, memory.data(&*store));
+        let Some(restoration) = restoration.filter(|it| it.bytes >= self.bytes_min) else {
             return;
         };
         #[cfg(target_os = "linux")]
