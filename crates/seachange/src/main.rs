@@ -45,11 +45,10 @@ fn main() -> ExitCode {
 
 /// Builds the runtime, with half as many workers as there are processors. The applier, the log and the readers have
 /// their own threads, and waking additional idle workers would take more CPU time from those threads than it saves.
-/// Two or three processors get two workers, because a single one limits the rate of HTTP requests.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads((processors / 2).max(processors.min(2)))
+        .worker_threads((processors / 2).max(1))
         .enable_all()
         .build()
 }
