@@ -90,8 +90,9 @@ async fn measure(arguments: &Arguments, cluster: &mut Cluster) -> anyhow::Result
         "mean of the cycles, %",
         percent(before.snapshot_bytes.saturating_sub(first_bytes) / cycles),
     );
+    // The node's scrub reports a gap whenever it notices the pages that were deleted above.
     figures.add(
-        "gaps in the backup",
+        "gaps in the backup, including those from deleted pages",
         seachange::metric(&admin, "seachange_backup_gaps_total").await?,
     );
     Ok(figures)
