@@ -138,6 +138,17 @@ class Recovery(BackupCase):
         self.node.kill()
         self.assertIn("plan again", self.apply(code=1).stderr)
 
+    def test_plan_keeps_backup_of_older_term(self):
+        self.lose_majority(self.others[1])
+        summary = json.loads(self.cli("recover", "collect", f"--data={self.node.data}").stdout)
+        # The survivor of a later election can end with an uncommitted entry that the backup's entries have replaced.
+        summary |= {"last": summary["last"] + 1, "last_term": summary["last_term"] + 10}
+        (self.workspace.directory / "survivor.json").write_text(json.dumps(summary))
+        self.use_backup()
+        self.plan()
+        plan = json.loads((self.workspace.directory / "plan.json").read_text())
+        self.assertEqual(plan.get("backup", {}).get("url"), self.backup_url)
+
     def test_late_backup_plan_warns(self):
         self.lose_majority(self.others[1])
         self.recover()
