@@ -70,6 +70,18 @@ pub fn read_contract(
     apps::read_contract(manifest)
 }
 
+/// Returns the baseline that replaces a manifest's baseline and its first `count` migrations. If the manifest has no history,
+/// returns the baseline that adopts its shapes, moves and steps.
+///
+/// # Errors
+/// Returns the part of the history that is invalid.
+pub fn baseline_of(
+    manifest: &client::wire::AppManifest,
+    count: usize,
+) -> Result<client::wire::BaselineDeclaration, machine::manifest::Error> {
+    apps::history::baseline_of(manifest, count)
+}
+
 /// Converts the results of compiling a manifest's programs into dry-run checks.
 #[must_use]
 pub fn show_programs(

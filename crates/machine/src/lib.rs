@@ -50,6 +50,7 @@ pub use apps::model::breaks::Break;
 pub use apps::model::contract::{CommandSchema, Contract, TRANSFORM, Upcast};
 pub use apps::model::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted};
 pub use apps::model::events::{Downcast, EventContract};
+pub use apps::model::history::{Baseline, DataMigration, GroupConversion, Head, MigrationHistory};
 pub use apps::model::random_secret::RandomSecret;
 pub use apps::model::rehearsal::{
     Aspect, DeclaredDifference, Expected, Findings, OpenWindow, ParseExpectedError, Rehearsal, RehearsalPlan, Sample,
@@ -150,6 +151,7 @@ pub use tables::model::moves::{
     Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, Rename, RunningMoves, StoredMove, TableMove,
 };
 pub use tables::model::row_schema::RowSchema;
+pub use tables::model::steps::aggregate::{Aggregate, AggregateFunction};
 pub use tables::model::steps::spec::StepAction;
 pub use tables::model::steps::spec::{Grouping, TableStep};
 pub use tables::model::steps::{BoundStep, PendingStep, RunningStep, RunningSteps, StepStatus, Steps};

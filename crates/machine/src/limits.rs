@@ -94,6 +94,8 @@ pub const STEP_GROUP_BYTES_MAX: usize = 2 << 20;
 pub const STEP_LOOKUPS_MAX: usize = 128;
 /// The maximum number of groups that a write can change after the switch, because a step's `down` looks up the written row.
 pub const STEP_DEPENDENTS_MAX: usize = 1000;
+/// The maximum number of aggregates in a conversion of groups, and of fields that select the rows of one.
+pub const STEP_AGGREGATES_MAX: usize = 16;
 /// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 4;
 /// The maximum length of a string that an index can order. All longer strings share one position in the index.

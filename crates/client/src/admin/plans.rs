@@ -67,6 +67,16 @@ impl Admin {
             table.schema = schemas.get(&table.name).and_then(|text| json::parse(text).ok());
             table.chain = chains.remove(&table.name).unwrap_or_default();
         }
+        manifest.migrations = declared.migrations.remove(&manifest.version);
+        manifest.baseline = declared.baselines.remove(&manifest.version);
+        if manifest.migrations.is_some() {
+            // The cluster has derived these.
+            (manifest.moves, manifest.steps) = (Vec::new(), Vec::new());
+            manifest
+                .tables
+                .iter_mut()
+                .for_each(|it| (it.shape, it.chain) = (1, Vec::new()));
+        }
         Ok(manifest)
     }
 

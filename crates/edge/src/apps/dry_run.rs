@@ -34,13 +34,14 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let request = api.buffer_json(request, "a plan").await?;
     let principal = request.principal();
     let plan = service::supported_plan(&api, service::parse_plan(&request.body)?).await?;
-    let (plan, safeguards) = service::read_plan(&api, plan)?;
+    let (plan, mut safeguards) = service::read_plan(&api, plan)?;
     if api.cluster.catalog().cluster.level == machine::Level(0) {
         api.initialized_catalog().await?;
     }
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;
+    change::add_renames(&api.cluster.catalog(), &plan.manifest, &mut safeguards);
     let overlap = overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
     let catalog = api.cluster.catalog();
     let preview = change::preview(&catalog, &plan, &safeguards);
@@ -50,6 +51,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
+    let changed_keys = super::changed_keys::check(&api, &plan, &safeguards).await?;
     let rewritten = remainders::check_rewritten(&api, &plan.manifest.application, principal.caller.as_ref()).await?;
     let compiled = programs::check(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let preconditions = preview.checks.into_iter().map(|check| {
@@ -71,6 +73,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         .chain(overlap)
         .chain(dropped_usage)
         .chain(dropped_timers)
+        .chain(changed_keys)
         .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(compiled);

@@ -2,8 +2,9 @@
 
 use axum::Json;
 use client::wire::{Code, InternalCommands};
-use machine::ReadError;
+use machine::{Baseline, MigrationHistory, ReadError};
 
+use super::convert::history;
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
@@ -14,8 +15,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// List an application's internal commands
 ///
 /// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
-/// Manifests in responses omit the fields `internal`, `endpoints`, `steps`, `chain` and a table's `schema`, because released
-/// clients would reject them. This response includes all five.
+/// Manifests in responses omit the fields `internal`, `endpoints`, `steps`, `migrations`, `baseline`, `chain` and a table's
+/// `schema`, because released clients would reject them. This response includes all of them.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -43,6 +44,13 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
                 version.0,
                 contract.steps.iter().map(super::convert::steps::show).collect(),
             );
+        }
+        if !contract.history.is_empty() {
+            let MigrationHistory { baseline, migrations } = &contract.history;
+            let migrations = migrations.iter().map(history::show_migration);
+            response.migrations.insert(version.0, migrations.collect());
+            let baseline = (*baseline != Baseline::default()).then(|| (version.0, history::show_baseline(baseline)));
+            response.baselines.extend(baseline);
         }
         if !contract.endpoints.is_empty() {
             response.endpoints.insert(version.0, contract.endpoints.clone());

@@ -1,6 +1,7 @@
 //! `GET /v1/apps` and `GET /v1/apps/{app}`
 
 pub(crate) mod batch;
+mod changed_keys;
 pub(crate) mod changes;
 pub(crate) mod commands;
 pub(crate) mod convert;
@@ -27,7 +28,7 @@ use machine::log::codec::Codec;
 use machine::{Application, ApplicationVersion, ArchivedVersion, Catalog, Consistency, ReadValue, Version};
 
 use self::convert::show_version;
-pub(crate) use self::convert::{read_contract, read_manifest};
+pub(crate) use self::convert::{history, read_contract, read_manifest};
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, CatalogProblems, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::wire::{CallCount, CallFailure, CallList, CallRecord, CallSummary, CallsParameters, PlanCheck, Verdict};
-use machine::calls::{ListRequest, Request, StoredCall};
+use machine::calls::{ListRequest, StoredCall};
 use machine::{Catalog, PlanApplication, ReadError, Safeguards};
 use serde_json::Value;
 
@@ -60,7 +60,7 @@ pub(super) async fn list(api: &Api, application: String, parameters: CallsParame
 }
 
 fn show(api: &Api, key: String, call: StoredCall) -> CallRecord {
-    let (mut record, request) = (CallRecord::default(), Request::parse(&call.document).ok());
+    let (mut record, request) = (CallRecord::default(), call.request());
     record.failure = call.failure.map(|stored| {
         let context = request.as_ref().map_or(&b"null"[..], |request| &request.context);
         let mut failure = CallFailure::default();

@@ -44,14 +44,15 @@ pub(crate) fn force(
     if !catalog.has(Feature::RowSchemas) {
         contract.row_schemas.clear();
     }
-    let safeguards = Safeguards {
+    let mut safeguards = Safeguards {
         contract: (!contract.is_empty()).then(|| Box::new(contract)),
         ..Safeguards::default()
     };
+    super::history::add_renames(catalog, &plan.manifest, &mut safeguards);
     if let Some(step) = crate::planned_steps(catalog, &plan, &safeguards).first() {
         let reason = format!(
-            "version {to} has the step {}, which a replay cannot run: start after its upgrade",
-            step.name
+            "version {to} has the {}, which a replay cannot run: start after its upgrade",
+            step.title()
         );
         return Err(refused("rows_unmoved", reason));
     }

@@ -18,6 +18,9 @@ pub fn locate_failure(
 ) -> Option<String> {
     let manifest = &plan.manifest;
     let contract = safeguards.contract.as_deref();
+    if matches!(name, "history" | "moves" | "shapes") && !safeguards.history().is_empty() {
+        return Some("/migrations".to_owned());
+    }
     if name == "moves"
         && let Err((pointer, _)) = steps::plan::check(catalog, plan, safeguards)
     {
@@ -73,6 +76,7 @@ fn locate_in_contract(catalog: &Catalog, manifest: &Manifest, contract: &Contrac
     let mut indexes = nested_pointers(tables, "indexes");
     match contract.needs().filter(|feature| !catalog.has(*feature)) {
         Some(Feature::Indexes) => indexes.next(),
+        Some(Feature::MigrationHistory) => Some("/migrations".to_owned()),
         Some(Feature::Steps) => Some("/steps".to_owned()),
         Some(Feature::Moves) => Some("/moves".to_owned()),
         Some(Feature::ChainedConversions) => Some(manifest.table_pointer(contract.chains.keys().next()?) + "/chain"),

@@ -9,6 +9,7 @@ pub(crate) mod contract;
 pub(crate) mod conversion;
 mod force;
 pub(crate) mod gc;
+pub(crate) mod history;
 mod layouts;
 mod locate;
 pub(crate) mod model;

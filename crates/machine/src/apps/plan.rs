@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{breaks, preconditions};
+use super::{breaks, history, preconditions};
 use crate::change::lifecycle;
 use crate::{
     ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication, PlanWithSafeguards,
@@ -71,6 +71,7 @@ pub(crate) fn plan_with_safeguards(
     planned: PlanWithSafeguards,
 ) -> Decision {
     let PlanWithSafeguards { plan, mut safeguards } = planned;
+    history::add_renames(catalog, &plan.manifest, &mut safeguards);
     if let Err(refusal) = preconditions::check_safeguards(catalog, &plan, &safeguards) {
         return refusal;
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands};
-use super::{replacement, row_schemas};
+use super::{history, replacement, row_schemas};
 use crate::manifest::TableSpec;
 use crate::tables::model::remainders::Contents;
 use crate::tables::model::schema::{Compatibility, Schema, compare_payloads};
@@ -33,7 +33,7 @@ pub(super) struct Precondition {
 
 /// The preconditions in evaluation order. A plan is rejected for the first one that fails, so the order must be the
 /// same in every release.
-pub(super) const PRECONDITIONS: [Precondition; 12] = [
+pub(super) const PRECONDITIONS: [Precondition; 13] = [
     Precondition {
         name: "manifest",
         holds: "the manifest is valid",
@@ -93,6 +93,12 @@ pub(super) const PRECONDITIONS: [Precondition; 12] = [
         holds: "every pinned consumer still receives events in its pinned version",
         may_be_forced: true,
         check: check_events,
+    },
+    Precondition {
+        name: "history",
+        holds: "the version's migrations, if any, continue those that have been applied",
+        may_be_forced: false,
+        check: history::check,
     },
     Precondition {
         name: "shapes",
@@ -311,6 +317,9 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         for schema in &mut normalized.schemas {
             schema.constraints = Digest([0; 32]);
         }
+        if !normalized.history.is_empty() {
+            normalized.moves.clear();
+        }
         if lacks_schemas {
             normalized.row_schemas.clear();
         }
@@ -403,6 +412,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
             Feature::Indexes => "the manifest declares indexes",
             Feature::Moves => "the manifest declares table moves",
             Feature::Steps => "the manifest declares steps",
+            Feature::MigrationHistory => "the manifest declares migrations",
             Feature::ChainedConversions => "the manifest declares a chain of conversions",
             Feature::RowSchemas => "the manifest declares row schemas",
             Feature::Calls => "the manifest declares endpoints",
@@ -471,8 +481,17 @@ pub(super) fn changed_schema<'s>(
     safeguards: &'s Safeguards,
 ) -> Option<&'s CommandSchema> {
     let before = active_manifest(catalog, plan)?;
+    let missing = catalog.missing_migrations(&before.application, safeguards.history());
     let before = catalog.contract(&before.application, before.version)?;
-    safeguards.contract.as_ref()?.schemas.iter().find(|schema| {
+    // No client sends an internal command, and the migration converts what timers and calls send.
+    let is_converted = |command: &String| {
+        before.internal.contains(command)
+            && missing
+                .iter()
+                .any(|it| it.timers.contains(command) || it.calls.contains(command))
+    };
+    let schemas = safeguards.contract.as_ref()?.schemas.iter();
+    schemas.filter(|it| !is_converted(&it.command)).find(|schema| {
         let known = before.schema(&schema.command, schema.version);
         let is_compatible = |known: &CommandSchema| {
             let [old, new] = [known, *schema].map(|it| Schema::parse(it.schema.as_bytes()));
@@ -554,6 +573,14 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         let conflict = row_schemas::conflict(catalog, plan, safeguards);
         return conflict.map_or(Ok(()), |(_, reason)| Err(refused("shape_not_converted", reason)));
     };
+    if !safeguards.history().is_empty() {
+        let reason = format!(
+            "table {} may still contain rows that need a migration which the baseline of version {} has replaced: finalize the \
+             open migration, and wait until `seachange app convert {}` shows that all rows are converted",
+            table.name, plan.manifest.version, plan.manifest.application
+        );
+        return Err(refused("shape_not_converted", reason));
+    }
     let reason = format!(
         "table {} may contain rows of shape {shape}, but version {} writes shape {} and does not declare a \
          conversion from shape {shape}: add that shape to `converts` in the manifest, and handle it in \
@@ -582,12 +609,16 @@ pub(super) fn unconverted_shape<'p>(
             continue;
         }
         let archived = catalog.archived_shapes(&manifest.application, &table.name);
-        let written: BTreeSet<Shape> = application
+        let mut written: BTreeSet<Shape> = application
             .activated_versions()
             .filter_map(|version| catalog.spec_in(&version.manifest, &table.name))
             .map(|spec| spec.shape)
             .chain(archived.map(|(shape, _)| shape))
             .collect();
+        // A baseline omits the conversions that no row needs any longer.
+        if !safeguards.history().is_empty() {
+            written = &written & &catalog.shapes_stored(&manifest.application, &table.name, None);
+        }
         // A shape that the active version does not know is that of a reverted version. Its rows are converted to the
         // active version's shape first.
         let active = active_manifest(catalog, plan).and_then(|active| active.table(&table.name));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands, tables_dropped};
+use super::history;
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
 use crate::tables::moves;
 use crate::tables::remainders::Purpose;
@@ -91,6 +92,9 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         checks.extend(moves::warnings(catalog, before, plan, safeguards).map(|what| warning("moves", what)));
         let schemas = super::row_schemas::warnings(catalog, plan, safeguards).into_iter();
         checks.extend(schemas.map(|what| warning("row_schemas", what)));
+        checks.extend(history::describe(catalog, plan, safeguards).map(|what| verdict("migrations", &what, Ok(()))));
+        let layouts = history::warnings(catalog, before, plan, safeguards).into_iter();
+        checks.extend(layouts.map(|what| warning("layouts", what)));
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
         report_unknown_differences(before, plan, safeguards, &mut checks);
@@ -515,7 +519,7 @@ fn steps(
     };
     let what = format!(
         "one log entry activates version {to} on every node, {when}; the new version applies all later commands{}",
-        describe_shape_changes(before, manifest)
+        describe_shape_changes(before, manifest, !safeguards.history().is_empty())
     );
     if plan.finalize {
         let undo = "not possible: the change is finalized in the same entry";
@@ -629,9 +633,9 @@ fn describe_steps(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
 fn describe_step(step: &crate::TableStep) -> String {
     let [from, to] = [&step.from, &step.to].map(|tables| Vec::from_iter(tables.keys().cloned()).join(", "));
     format!(
-        "step {} converts table {from} to table {to}, in small batches while the cluster serves clients; both layouts are kept \
-         in sync until the change is finalized",
-        step.name
+        "{} converts table {from} to table {to}, in small batches while the cluster serves clients; both layouts are kept in \
+         sync until the change is finalized",
+        step.title()
     )
 }
 
@@ -660,13 +664,14 @@ fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Saf
 }
 
 /// Describes the shape changes, as a suffix for the switch step.
-fn describe_shape_changes(before: &Manifest, after: &Manifest) -> String {
+fn describe_shape_changes(before: &Manifest, after: &Manifest, is_derived: bool) -> String {
     let reshaped: Vec<String> = after
         .tables
         .iter()
         .filter_map(|table| {
             let old = before.table(&table.name)?;
-            (old.shape != table.shape).then(|| format!("{} from shape {} to {}", table.name, old.shape, table.shape))
+            let shapes = (!is_derived).then(|| format!(" from shape {} to {}", old.shape, table.shape));
+            (old.shape != table.shape).then(|| format!("{}{}", table.name, shapes.unwrap_or_default()))
         })
         .collect();
     if reshaped.is_empty() {

@@ -118,10 +118,14 @@ pub(super) fn conflict<'p>(
         } else {
             "Give"
         };
+        let remedy = if safeguards.history().is_empty() {
+            format!("a new shape, with a conversion from shape {shape} (`up`) and back to it (`down`)")
+        } else {
+            "a migration (seachange app migration new)".to_owned()
+        };
         let reason = format!(
             "after a revert, version {old} could not read the rows that version {new} writes to table {name} \
-             ({problem}). {first} the table a new shape, with a conversion from shape {shape} (`up`) and back to it \
-             (`down`), or upgrade with --finalize, which cannot be reverted"
+             ({problem}). {first} the table {remedy}, or upgrade with --finalize, which cannot be reverted"
         );
         Some((table, reason))
     })

@@ -1,6 +1,6 @@
 //! An operator's control over calls, and the precondition that they impose on an upgrade.
 
-use super::{Action, CallResult, GaveUp, Pause, Request, Resolve, State, StoredCall, load};
+use super::{Action, CallResult, GaveUp, Pause, Resolve, State, StoredCall, load};
 use crate::manifest::is_name;
 use crate::state::machine::{Machine, World};
 use crate::{Catalog, Contract, Decision, Index, Manifest, Stop, TimeMs, limits, refused};
@@ -66,7 +66,7 @@ impl Machine {
             (Action::Retry, None, _) => self.replace_call(key, Some(&call), Some(call.clone()), world)?,
             (Action::Retry, Some(result), true) => self.deliver(at, key, call, result, world)?,
             (Action::Retry, Some(_), false) => {
-                let Some(request) = Request::parse(&call.document).ok().filter(|it| !it.at_most_once) else {
+                let Some(request) = call.request().filter(|it| !it.at_most_once) else {
                     return Ok(false);
                 };
                 let again = StoredCall {

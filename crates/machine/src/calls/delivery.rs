@@ -1,9 +1,9 @@
 //! Delivers the results of calls to their applications.
 
-use super::{CallFailure, CallResult, Request, Route, Step, StoredCall, Update, load};
-use crate::command::internal::Origin;
+use super::{CallFailure, CallResult, Route, Step, StoredCall, Update, load};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
+use crate::tables::model::timers::stamp::Carrier;
 use crate::{
     Catalog, Cause, Contract, Decision, Failure, FailureCode, Feature, Index, Outcome, Reply, Stop, limits, refused,
     truncate_middle,
@@ -156,8 +156,7 @@ impl Machine {
         if self.has_exhausted_fuel(application) {
             return Ok(Some(Outcome::Failed(Cause::OutOfFuel.into())));
         }
-        // The document was validated when the call was requested.
-        let context = Request::parse(&call.document).map_or("null".into(), |request| request.context);
+        let context = call.request().map_or("null".into(), |request| request.context);
         let request = RequestView {
             caller: None,
             request_key: None,
@@ -167,7 +166,7 @@ impl Machine {
             version: *version,
             payload: &result.payload(key, call.id, &context),
         };
-        let outcome = self.run_from(Origin::Call, index, position, &request, world)?;
+        let outcome = self.run_carried(Carrier::Call, &call.document, (index, position), &request, world)?;
         let outcome = outcome.into_stored(&self.catalog);
         let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);

@@ -64,6 +64,18 @@ pub(crate) fn call_document(buffer: &RowBuffer<'_>, key: &[u8]) -> Result<Option
     Ok(call.map(|call| call.document))
 }
 
+/// Replaces the document of an existing call.
+pub(crate) fn replace_document(buffer: &mut RowBuffer<'_>, key: &[u8], document: Bytes) -> Result<(), Misuse> {
+    let key = call_key(key)?;
+    let mut state: State = call_row(buffer, STATE_KEY)?.unwrap_or_default();
+    let before: Option<StoredCall> = call_row(buffer, &rows::key_of(buffer.application(), key))?;
+    let after = before.clone().map(|call| StoredCall { document, ..call });
+    for (key, value) in rows::changes(&mut state, key, before.as_ref(), after) {
+        buffer.insert(CALL_TABLE, &key, value.map(Row::system));
+    }
+    Ok(())
+}
+
 fn call_row<T: Codec>(buffer: &RowBuffer<'_>, key: &[u8]) -> Result<Option<T>, Misuse> {
     let row = buffer.row(CALL_TABLE, key)?;
     Ok(row.map(|row| decode(key, &row.document)).transpose()?)

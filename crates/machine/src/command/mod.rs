@@ -4,6 +4,7 @@
 
 pub(crate) mod buffer;
 mod calls;
+mod carried;
 mod checks;
 pub(crate) mod context;
 pub(crate) mod expiry;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::command::buffer::{REMAINDER_BYTES_MAX, RowBuffer, RowId};
+use crate::command::buffer::{REMAINDER_BYTES_MAX, RowBuffer, RowId, attempt};
 use crate::command::expiry::RowExpiry;
 use crate::command::move_groups::{self, GroupChanges, MoveGroups};
 use crate::command::remainders::{self, Remainders};
@@ -12,7 +12,9 @@ use crate::command::step_changes::{self, StepChanges};
 use crate::command::timers::Timers;
 use crate::outcome::failure::Oversize;
 use crate::tables::model::remainders::Store;
-use crate::{Cause, Misuse, Row, Shape, TableId, TimeMs, limits};
+use crate::{
+    Cause, Failure, FailureCode, Feature, Misuse, Row, RowSchema, Shape, TableId, TimeMs, limits, truncate_middle,
+};
 
 /// Writes rows, and informs the features that observe each write.
 pub(crate) struct RowWriter<'c, 'a> {
@@ -69,8 +71,54 @@ impl<'a> RowWriter<'_, 'a> {
         let document = merged.as_deref().unwrap_or(document);
         let reverted = self.require_revertible(at, document, shape)?;
         let row = Row::new(shape, Bytes::copy_from_slice(document));
-        self.write_row(at, Some(row), reverted.as_ref())?;
+        match reverted.as_ref().and_then(|it| self.violated_schema(at, it)) {
+            Some(schema) => self.write_unless_unreadable(at, row, reverted.as_ref(), schema)?,
+            None => self.write_row(at, Some(row), reverted.as_ref())?,
+        }
         self.after_write(at)
+    }
+
+    /// Returns the previous version's schema of a table, if the conversion of a row to that version violates it.
+    fn violated_schema(&self, at: RowId<'_>, reverted: &Row) -> Option<&'a RowSchema> {
+        let (tables, catalog) = (self.buffer.tables, self.buffer.tables.catalog);
+        let contract = catalog
+            .contract_of(tables.before?)
+            .filter(|_| catalog.has(Feature::PreviousSchemas))?;
+        let schema = contract.row_schemas.get(at.table)?;
+        schema.parsed().violation(&reverted.document).map(|_| schema)
+    }
+
+    /// Writes a row, and fails if the previous version could not read it even with its remainder. A row that already had
+    /// the violation stays writable.
+    #[cold]
+    fn write_unless_unreadable(
+        &mut self,
+        at: RowId<'_>,
+        row: Row,
+        reverted: Option<&Row>,
+        schema: &RowSchema,
+    ) -> Result<(), Misuse> {
+        let (reader, shape) = (self.buffer.tables.before, reverted.map(|it| it.shape));
+        let violation = |writer: &mut Self| -> Result<_, Misuse> {
+            let (Some(reader), Some(shape), Some(row)) = (reader, shape, writer.buffer.row(at.id, at.key)?) else {
+                return Ok(None);
+            };
+            let document = attempt(writer.remainders.read_as(writer.buffer, reader, at, &row, shape))?;
+            Ok(document.and_then(|it| schema.parsed().violation(&it)))
+        };
+        let before = violation(self)?;
+        self.write_row(at, Some(row), reverted)?;
+        let Some(after) = violation(self)?.filter(|it| Some(it) != before.as_ref()) else {
+            return Ok(());
+        };
+        let text = format!(
+            "the write could not be reverted, because the previous version could not read row {:?} of table {}: {} at {:?}",
+            String::from_utf8_lossy(at.key),
+            at.table,
+            after.reason,
+            truncate_middle(&after.pointer, limits::POINTER_BYTES_MAX)
+        );
+        Err(Misuse::Failed(Failure::new(FailureCode::MigrationFailed, text)))
     }
 
     pub(crate) fn delete_row(&mut self, at: RowId<'_>) -> Result<(), Misuse> {

@@ -215,6 +215,7 @@ impl Machine {
             Outcome::Failed(_) | Outcome::Refused(_) if origin == Origin::Client && was_internal(&catalog, request) => {
                 None
             }
+            Outcome::Failed(failure) if super::steps::is_limit_failure(failure) => None,
             Outcome::Failed(failure) => self.retry_with_previous_version(index, position, failure, request, world)?,
             Outcome::Refused(reply) => self.count_refusal(index, position, reply, request, world)?,
             Outcome::Applied(_) | Outcome::SessionExpired => None,
@@ -239,10 +240,10 @@ impl Machine {
     ) -> Result<Outcome, Stop> {
         let CommandPosition { index, position } = at;
         let manifest = &tables.version.manifest;
-        let converted = if upcasts.is_empty() {
+        let converted = if upcasts.is_empty() && self.carried.is_none() {
             None
         } else {
-            match upcast_payload(tables, upcasts, request, world.converter)? {
+            match self.payload_for(tables, upcasts, request, &*world.txn, world.converter)? {
                 Ok(converted) => converted,
                 Err(failure) => return Ok(Outcome::Failed(failure)),
             }

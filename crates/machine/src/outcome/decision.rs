@@ -7,7 +7,7 @@ use crate::{ChangeId, Index, NodeId, SessionId};
 const OTHER: &str = "change_refused";
 
 /// All codes. The list must be sorted, because it is searched with a binary search.
-const NAMES: [&str; 79] = [
+const NAMES: [&str; 80] = [
     "access_invalid",
     "change_blocked",
     "change_running",
@@ -24,6 +24,7 @@ const NAMES: [&str; 79] = [
     "fence_lifted",
     "handed_over",
     "handover_invalid",
+    "history_diverged",
     "last_administrator",
     "level_out_of_order",
     "level_too_low",

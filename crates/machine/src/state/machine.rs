@@ -9,6 +9,7 @@ use super::system::MODULE_TABLE;
 use crate::apps::model::usage::UsageStore;
 use crate::migration::model::journal::Tracking;
 use crate::streams::model::ConsumerStore;
+use crate::tables::model::timers::stamp::{Carrier, Stamp};
 use crate::{
     Applications, Catalog, Comparison, Consumers, Decision, Index, Level, Offset, Outcome, Rehearser, Reply, Request,
     StateDigest, StateError, StateRead, StateTxn, TableId, TimeMs, record,
@@ -98,6 +99,8 @@ pub struct Machine {
     pub(crate) timer_next: Option<TimeMs>,
     /// The due time of the timer whose command is running. `None` between commands.
     pub(crate) timer_due: Option<TimeMs>,
+    /// The layout of the value that the running command's timer or call carries. `None` between commands.
+    pub(crate) carried: Option<(Carrier, Stamp)>,
     /// The commands that the last control entry ran for timers, calls or Kafka clients.
     pub(crate) commands_run: Vec<(Request, Outcome)>,
     /// The end of the current hour of log time, and the tables whose write in this hour the catalog has already

@@ -9,7 +9,7 @@ use environment::channel::mpsc;
 use environment::{Instant, timeout};
 use futures::future::{join4, select};
 use futures::{FutureExt, StreamExt};
-use machine::calls::{self, CallRef, GaveUp, Request, Route, StoredCall};
+use machine::calls::{self, CallRef, GaveUp, Route, StoredCall};
 use machine::limits::CALLS_OF_ENTRY_MAX;
 use machine::{Catalog, Commands, ReadError, StateRead};
 use tracing::debug;
@@ -247,7 +247,7 @@ impl Executor {
         endpoint: Arc<Endpoint>,
         sender: &Sender,
     ) -> Option<Job> {
-        let request = Request::parse(&stored.document).ok()?;
+        let request = stored.request()?;
 
         let left = Duration::from_millis(stored.deadline.0.saturating_sub(self.clocks.log_time().0));
         let is_unsent =

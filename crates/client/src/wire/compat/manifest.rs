@@ -62,7 +62,8 @@ impl Manifest {
     /// Returns an error with the line number and reason if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
         toml::from_str(text).or_else(|error| {
-            let complete = AppManifest::from_toml(text)?.without_row_schemas();
+            let mut complete = AppManifest::from_toml(text)?.without_row_schemas();
+            complete.migrations.take_if(|it| it.is_empty());
             let manifest = Manifest::from(complete.clone());
             if AppManifest::from(manifest.clone()) != complete {
                 return Err(ManifestError(error.to_string()));
@@ -86,6 +87,8 @@ impl From<Manifest> for AppManifest {
             expected_differences: manifest.expected_differences,
             moves: convert_all(manifest.moves),
             steps: Vec::new(),
+            migrations: None,
+            baseline: None,
             config: manifest.config,
             endpoints: BTreeSet::new(),
         }

@@ -3,6 +3,7 @@
 //! The log stores a version as a [`Manifest`] and an optional [`Contract`]. The `read_` functions split an API manifest
 //! into those two, and the `show_` functions reassemble it in the form that released clients can parse.
 
+pub(crate) mod history;
 mod moves;
 mod schema;
 pub(crate) mod steps;
@@ -28,13 +29,19 @@ pub(crate) fn read_manifest(manifest: wire::AppManifest) -> Manifest {
         shape: Shape(table.shape),
         converts: table.converts.into_iter().map(Shape).collect(),
     };
+    // `read_contract` reports an invalid history.
+    let history = history::read(&manifest).unwrap_or_default();
+    let mut tables: Vec<_> = manifest.tables.into_iter().map(table).collect();
+    if !history.is_empty() {
+        history.assign_shapes(&mut tables);
+    }
     Manifest {
         application: manifest.application,
         version: Version(manifest.version),
         about: manifest.about,
         commands: manifest.commands.into_iter().map(command).collect(),
         queries: manifest.queries.into_iter().map(|query| query.name).collect(),
-        tables: manifest.tables.into_iter().map(table).collect(),
+        tables,
         streams: manifest.streams.into_iter().map(|stream| stream.name).collect(),
     }
 }
@@ -48,6 +55,20 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
     let versioned = streams.filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
     let versions = versioned.map(|stream| (stream.name.clone(), stream.event_version));
     let differences = manifest.expected_differences.iter().enumerate().map(read_difference);
+    let history = history::read(manifest)?;
+    let (mut steps, mut chains) = (
+        history.steps(),
+        history.chains(manifest.tables.iter().map(|it| &it.name)),
+    );
+    steps.extend(
+        manifest
+            .steps
+            .iter()
+            .enumerate()
+            .map(steps::read)
+            .collect::<Result<Vec<_>, _>>()?,
+    );
+    chains.extend(manifest.tables.iter().filter_map(chain_of));
     let contract = Contract {
         // The version that runs the programs is chosen when the plan is applied.
         transform: None,
@@ -60,15 +81,11 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
         differences: differences.collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
-        steps: manifest
-            .steps
-            .iter()
-            .enumerate()
-            .map(steps::read)
-            .collect::<Result<_, _>>()?,
+        steps,
+        history,
         internal: manifest.internal_commands(),
         endpoints: manifest.endpoints.clone(),
-        chains: manifest.tables.iter().filter_map(chain_of).collect(),
+        chains,
         row_schemas: manifest.tables.iter().filter_map(row_schema_of).collect(),
         config: if manifest.config.is_empty() {
             String::new()

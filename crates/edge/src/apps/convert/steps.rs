@@ -29,16 +29,7 @@ pub(super) fn read((position, step): (usize, &StepDeclaration)) -> Result<TableS
             format!("step {:?}: {reason}", step.name),
         )
     };
-    let groupings = |field: &str, tables: &BTreeMap<String, String>| -> Result<_, Error> {
-        let parse = |(table, rule): (&String, &String)| match rule.parse() {
-            Ok(grouping) => Ok((table.clone(), grouping)),
-            Err(advice) => Err(invalid(
-                field,
-                format!("table {table:?} has the invalid grouping {rule:?}: {advice}"),
-            )),
-        };
-        tables.iter().map(parse).collect()
-    };
+    let groupings = |field: &str, tables| read_groupings(tables).map_err(|reason| invalid(field, reason));
     let programs = match (&step.up, &step.down) {
         (None, None) => None,
         (Some(up), Some(down)) if !up.trim().is_empty() && !down.trim().is_empty() => {
@@ -51,12 +42,6 @@ pub(super) fn read((position, step): (usize, &StepDeclaration)) -> Result<TableS
             ));
         }
     };
-    let fields = |fields: &[String]| {
-        fields
-            .iter()
-            .all(|it| it != "*")
-            .then(|| fields.iter().map(|it| super::pointer(it)).collect())
-    };
     let action = step.action.as_ref().map(|name| {
         StepAction::ALL
             .into_iter()
@@ -68,13 +53,25 @@ pub(super) fn read((position, step): (usize, &StepDeclaration)) -> Result<TableS
         name: step.name.clone(),
         from: groupings("/from", &step.from)?,
         to: groupings("/to", &step.to)?,
-        reads: step
-            .reads
-            .iter()
-            .map(|(table, it)| (table.clone(), fields(it)))
-            .collect(),
+        reads: read_lookups(&step.reads),
         programs,
     })
+}
+
+pub(super) fn read_groupings(tables: &BTreeMap<String, String>) -> Result<BTreeMap<String, Grouping>, String> {
+    let parse = |(table, rule): (&String, &String)| match rule.parse() {
+        Ok(grouping) => Ok((table.clone(), grouping)),
+        Err(advice) => Err(format!("table {table:?} has the invalid grouping {rule:?}: {advice}")),
+    };
+    tables.iter().map(parse).collect()
+}
+
+pub(super) fn read_lookups(reads: &BTreeMap<String, Vec<String>>) -> BTreeMap<String, Option<Vec<String>>> {
+    let pointers = |fields: &[String]| {
+        let is_selection = fields.iter().all(|it| it != "*");
+        is_selection.then(|| fields.iter().map(|it| super::pointer(it)).collect())
+    };
+    reads.iter().map(|(table, it)| (table.clone(), pointers(it))).collect()
 }
 
 pub(crate) fn show(step: &TableStep) -> StepDeclaration {

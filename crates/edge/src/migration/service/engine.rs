@@ -1,7 +1,10 @@
 //! The source of a migration, and the choice between the two engines.
 
 use client::Admin;
+use client::wire::InternalCommands;
 use client::wire::{Code, MigrationPlan, MoveSpec};
+use machine::MigrationHistory;
+use machine::change::pending_migrations;
 use machine::migration::model::mapping::Mapping;
 use machine::{Catalog, Feature, MigrationTable, Shape, Version};
 
@@ -127,6 +130,12 @@ impl Source {
         let Some(own) = catalog.active_version(name).map(|it| it.manifest.version) else {
             return Ok(());
         };
+        if let Some(reason) = history_obstacle(catalog.history_of(name, own), &source, theirs) {
+            return Err(refusal(format!(
+                "rows of {name} cannot be copied between versions {theirs} and {own}: {reason}. Run the same version in both clusters, \
+                 and upgrade in place before or after the copy"
+            )));
+        }
         let applied = catalog.applied_steps(name, own);
         let only_here = applied
             .iter()
@@ -197,4 +206,18 @@ async fn choose_engine(catalog: &Catalog, source: &Admin) -> Result<Engine, ApiE
             older: "the source cluster",
         }),
     }
+}
+
+/// Describes a difference between this cluster's history and the source's, unless one only adds migrations of single rows.
+fn history_obstacle(own: &MigrationHistory, source: &InternalCommands, version: u32) -> Option<String> {
+    let migrations = source.migrations.get(&version).map_or(&[][..], Vec::as_slice);
+    let theirs = crate::apps::history::read_declared(source.baselines.get(&version), migrations).unwrap_or_default();
+    let Ok(missing) = pending_migrations(&theirs, own).or_else(|_| pending_migrations(own, &theirs)) else {
+        return Some("neither history of migrations continues the other".to_owned());
+    };
+    let other = missing.into_iter().find(|it| !it.converts_only_rows())?;
+    Some(format!(
+        "they differ by {}, which converts more than single rows",
+        other.name
+    ))
 }

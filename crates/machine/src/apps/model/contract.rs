@@ -43,6 +43,8 @@ pub struct Contract {
     pub row_schemas: BTreeMap<String, RowSchema>,
     /// Conversions of groups of rows from earlier layouts.
     pub steps: Vec<crate::TableStep>,
+    /// The migrations from which the shapes, chains, steps and moves are derived, unless it is empty.
+    pub history: crate::MigrationHistory,
 }
 
 /// The schema of one payload version of a command.
@@ -110,6 +112,7 @@ impl Contract {
     pub(crate) fn needs(&self) -> Option<Feature> {
         // The first match is returned, so the highest level comes first.
         let needs = [
+            (!self.history.is_empty(), Feature::MigrationHistory),
             (!self.steps.is_empty(), Feature::Steps),
             (!self.chains.is_empty(), Feature::ChainedConversions),
             (!self.row_schemas.is_empty(), Feature::RowSchemas),
@@ -256,7 +259,11 @@ impl Contract {
         }
         indexes::check(&self.indexes, manifest)?;
         moves::check(&self.moves, manifest)?;
-        crate::tables::model::steps::spec::check(&self.steps)?;
+        if self.history.is_empty() {
+            crate::tables::model::steps::spec::check(&self.steps)?;
+        } else {
+            self.check_history(manifest)?;
+        }
         self.events.check(manifest)
     }
 
@@ -280,7 +287,14 @@ impl Contract {
             (self.config.len(), "/config"),
             (self.indexes.to_bytes().len(), "/tables"),
             (self.moves.to_bytes().len(), "/moves"),
-            (self.steps.to_bytes().len(), "/steps"),
+            (
+                self.conversion_bytes(),
+                if self.history.is_empty() {
+                    "/steps"
+                } else {
+                    "/migrations"
+                },
+            ),
         ];
         let largest = programs
             .zip(self.program_pointers(manifest))
@@ -288,6 +302,15 @@ impl Contract {
             .chain(others.map(|(bytes, pointer)| (bytes, pointer.to_owned())))
             .max();
         largest.map(|(_, pointer)| pointer).unwrap_or_default()
+    }
+
+    /// Returns the size of the history, or of the steps if they are not derived from one.
+    fn conversion_bytes(&self) -> usize {
+        match (self.history.is_empty(), self.steps.is_empty()) {
+            (true, true) => 0,
+            (true, false) => self.steps.to_bytes().len(),
+            (false, _) => self.history.to_bytes().len(),
+        }
     }
 
     fn check_size(&self, manifest: &Manifest) -> Result<(), Error> {
@@ -301,7 +324,7 @@ impl Contract {
             + optional_bytes(&self.differences)
             + optional_bytes(&self.indexes)
             + optional_bytes(&self.moves)
-            + optional_bytes(&self.steps)
+            + self.conversion_bytes()
             + self.config.len();
         if bytes > limits::CONTRACT_BYTES_MAX {
             return Err(Error::new(

@@ -5,6 +5,7 @@ mod chains;
 pub(crate) mod contract;
 pub(crate) mod conversion;
 pub(crate) mod events;
+pub(crate) mod history;
 pub(crate) mod random_secret;
 pub(crate) mod rehearsal;
 pub(crate) mod retention;

@@ -28,7 +28,8 @@ pub struct Safeguards {
     /// The version's contract, which is stored with the version once it is planned.
     ///
     /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
-    /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints), 17 (chains) and 19 (row schemas).
+    /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints), 17 (chains), 19 (row schemas),
+    /// 21 (steps) and 22 (history).
     pub contract: Option<Box<Contract>>,
     /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
     /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
@@ -112,6 +113,7 @@ impl Codec for Safeguards {
             (19, unless_default(&parts.row_schemas)),
             (20, skip_scan.then(Vec::new)),
             (21, unless_default(&parts.steps)),
+            (22, unless_default(&parts.history)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -150,6 +152,7 @@ impl Codec for Safeguards {
                 19 => safeguards.contract.get_or_insert_default().row_schemas = Codec::decode(reader)?,
                 20 => safeguards.skip_scan = true,
                 21 => safeguards.contract.get_or_insert_default().steps = Codec::decode(reader)?,
+                22 => safeguards.contract.get_or_insert_default().history = Codec::decode(reader)?,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -315,6 +318,10 @@ mod tests {
                     contract: revert_on_trap.then(|| {
                         Box::new(Contract {
                             steps: vec![crate::TableStep::default()],
+                            history: crate::MigrationHistory {
+                                migrations: vec![crate::DataMigration::default()],
+                                ..Default::default()
+                            },
                             transform: Some(Version(3)),
                             upcasts: vec![Upcast {
                                 command: "transfer".into(),

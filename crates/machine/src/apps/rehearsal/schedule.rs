@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::calls::model::StoredCall;
-use crate::calls::model::request::Request;
 use crate::calls::model::rows::{self, CALL_TABLE};
 use crate::command::buffer::expiry_time;
 use crate::command::tables::Tables;
@@ -79,7 +78,7 @@ fn call_after(state: &dyn StateRead, effects: &Effects, key: &[u8]) -> Result<Op
         None => state.get(CALL_TABLE, key)?,
     };
     let call = row.and_then(|row| StoredCall::from_bytes(&row.document).ok());
-    Ok(call.and_then(|call| Some(Request::parse(&call.document).ok()?.normalized())))
+    Ok(call.and_then(|call| Some(call.request()?.normalized())))
 }
 
 /// The parts of a timer that determine what it does.

@@ -8,7 +8,7 @@ use super::schedule::schedules;
 use crate::apps::contract::events::apply_downcasts;
 use crate::command::buffer::RowBuffer;
 use crate::command::context::{CommandContext, Entropy};
-use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts, upcast_payload};
+use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts};
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin};
 use crate::limits::MANIFEST_ITEMS_MAX;
@@ -94,7 +94,7 @@ impl Machine {
         };
         let (applications, converter) = rehearser.hosts();
         let raised = match required_upcasts(&candidate, request) {
-            Ok(upcasts) => upcast_payload(&candidate, &upcasts, request, &mut *converter)?,
+            Ok(upcasts) => self.payload_for(&candidate, &upcasts, request, read, &mut *converter)?,
             Err(failure) => Err(failure),
         };
         let origin = WriteOrigin {

@@ -79,7 +79,7 @@ pub struct StoredCall {
     pub deadline: TimeMs,
     /// For a call that is sent at most once, the [`Control::epoch`] in which it is known to be unsent.
     pub unsent_in: Option<u64>,
-    /// The document that the application wrote. [`request::Request::parse`] accepts it.
+    /// The document that the application wrote, with the layout of its context if a migration converts that.
     pub document: Bytes,
     /// `None` while the call is pending.
     pub failure: Option<CallFailure>,
@@ -97,6 +97,12 @@ record!(StoredCall {
 });
 
 impl StoredCall {
+    /// Returns the request, which was validated when the application made it.
+    #[must_use]
+    pub fn request(&self) -> Option<request::Request> {
+        request::Request::parse(&crate::tables::model::timers::stamp::Stamp::split(&self.document).1).ok()
+    }
+
     /// Returns a reference to this call, which is stored under `key`.
     #[must_use]
     pub fn reference(&self, key: &str) -> CallRef {

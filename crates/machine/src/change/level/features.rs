@@ -218,6 +218,14 @@ features! {
     DisplacedDetours 5 "an upgrade can restore a value from another cluster whose field was changed and changed back";
     /// An application's commands, Kafka commands, timers and call results have a fuel budget per entry.
     FuelBudgets 5 "one batch of unexpectedly expensive commands delays all applications until it is complete";
+    /// A version can declare an ordered list of migrations, with aggregates and with conversions of timers and calls.
+    MigrationHistory 5 "an application cannot declare a history of migrations";
+    /// Retained values and old keys follow a row when it is edited or changes its group.
+    RegroupedRows 5 "a row that changes its group during a step loses the values that only the other version has";
+    /// A step reports the groups that are close to a limit, and a write beyond one causes no revert.
+    GroupLimitErrors 5 "a write that exceeds a step's limit can revert the upgrade without a warning";
+    /// Shapes and split tables also report the rows that violate the previous version's schema.
+    PreviousSchemas 5 "a revert can restore rows that the previous version cannot read, without a warning";
     /// Principals that hold few idempotency keys may use a reserve beyond the limit.
     KeyReserve 5 "one principal can use all the space for idempotency keys";
 }

@@ -62,6 +62,26 @@ impl<'a> RowBuffer<'a> {
         self.call_migrate(version, table, key, converted.as_deref().unwrap_or(document), from, to)
     }
 
+    /// Returns the name under which a version with a history is asked to convert between two neighboring shapes.
+    fn migration_function(&self, version: &ApplicationVersion, table: &str, from: Shape, to: Shape) -> Option<String> {
+        let contract = self
+            .tables
+            .catalog
+            .contract_of(version)
+            .filter(|it| from != to && !it.history.is_empty())?;
+        let later = contract
+            .chains
+            .get(table)?
+            .iter()
+            .rev()
+            .position(|it| *it == from.min(to))?;
+        let direction = if from < to { "up" } else { "down" };
+        Some(format!(
+            "{}/{table}/{direction}",
+            contract.history.row_migration(table, later)?.name
+        ))
+    }
+
     pub(crate) fn call_migrate(
         &mut self,
         version: Option<&'a ApplicationVersion>,
@@ -75,8 +95,9 @@ impl<'a> RowBuffer<'a> {
         let Some(version) = version else {
             return Err(failed(ConversionFailure::NoConverter));
         };
+        let function = self.migration_function(version, table, from, to);
         let call = Call::Migrate {
-            table,
+            table: function.as_deref().unwrap_or(table),
             from,
             to,
             key,

@@ -86,7 +86,12 @@ impl<'a> Moves<'_, 'a> {
         Ok(())
     }
 
-    fn mark_partial(&mut self, directed: DirectedMove<'a>, place: &Bytes, is_missing: bool) -> Result<(), Misuse> {
+    pub(super) fn mark_partial(
+        &mut self,
+        directed: DirectedMove<'a>,
+        place: &Bytes,
+        is_missing: bool,
+    ) -> Result<(), Misuse> {
         let mark = links::partial(directed.number, place);
         if self.buffer.row(directed.moving.links, &mark)?.is_some() == is_missing {
             return Ok(());

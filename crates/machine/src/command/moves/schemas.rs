@@ -1,11 +1,13 @@
 //! The effect of row schemas on moves.
 
+use bytes::Bytes;
+
 use super::Moves;
 use crate::command::buffer::attempt;
 use crate::command::move_groups::{self, DirectedMove};
 use crate::tables::model::remainders::patch::Item;
 use crate::tables::model::remainders::rows::Source;
-use crate::{Misuse, MoveProgram, RowSchema, RunningMoves, truncate_middle};
+use crate::{Feature, Misuse, MoveProgram, RowSchema, RunningMoves, truncate_middle};
 
 /// The length to which a pointer is shortened in a failure. Changing this requires a new level.
 const POINTER_BYTES_MAX: usize = 200;
@@ -54,7 +56,10 @@ impl<'a> Moves<'_, 'a> {
         {
             return Ok(());
         }
-        if self.lacks_part(directed, key, &violation.pointer)? {
+        if let Some(part) = self.missing_part(directed, key, &violation.pointer)? {
+            if self.tables.catalog.has(Feature::PreviousSchemas) && part.moving.switched {
+                self.mark_partial(part, &Bytes::copy_from_slice(key), true)?;
+            }
             return Ok(());
         }
         let (version, reason) = (reader.manifest.version, violation.reason);
@@ -63,8 +68,13 @@ impl<'a> Moves<'_, 'a> {
         Err(directed.failed_with(key, text))
     }
 
-    /// Returns whether a split row lacks a part that could supply the value at `pointer`.
-    fn lacks_part(&mut self, directed: DirectedMove<'a>, key: &[u8], pointer: &str) -> Result<bool, Misuse> {
+    /// Returns a part that a split row lacks, and that could supply the value at `pointer`.
+    fn missing_part(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        pointer: &str,
+    ) -> Result<Option<DirectedMove<'a>>, Misuse> {
         let parts = move_groups::sources_of(self.buffer, directed, key)?;
         let item = Item {
             pointer: pointer.to_owned(),
@@ -80,10 +90,10 @@ impl<'a> Moves<'_, 'a> {
             }
             match parts.iter().find(|(table, _)| *table == one.to) {
                 Some((table, key)) if self.buffer.row(*table, key)?.is_some() => {}
-                Some(_) | None => return Ok(true),
+                Some(_) | None => return Ok(Some(part)),
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Returns the previous version's fields that the target rows `parts` keep only until the change is finalized.

@@ -63,6 +63,15 @@ impl StepChanges {
     ) -> Result<(), Misuse> {
         for run in step_runs(buffer) {
             let layouts: &[Layout] = match (written_layout(buffer, run), run.running) {
+                (Layout::New, _)
+                    if run
+                        .bound
+                        .old
+                        .iter()
+                        .any(|(name, it)| it.0 == table && run.aggregates(name)) =>
+                {
+                    &[Layout::Old, Layout::New]
+                }
                 (Layout::New, _) => &[Layout::New],
                 (Layout::Old, Some(running)) if running.name_in(Layout::New, table).is_none() => {
                     &[Layout::Old, Layout::New]

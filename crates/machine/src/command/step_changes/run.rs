@@ -7,9 +7,11 @@ use crate::command::buffer::{RowBuffer, RowId, attempt};
 use crate::command::expiry::RowExpiry;
 use crate::command::remainders::Remainders;
 use crate::tables::model::remainders::Store;
-use crate::tables::model::steps::spec::Layout;
+use crate::tables::model::steps::spec::{Layout, is_derived};
 use crate::tables::model::steps::{Name, Value};
-use crate::{BoundStep, Grouping, Misuse, RunningSteps, Shape, StateError, Stop, TableId, TableStep, limits};
+use crate::{
+    BoundStep, GroupConversion, Grouping, Misuse, RunningSteps, Shape, StateError, Stop, TableId, TableStep, limits,
+};
 
 /// A step that is running, or whose version was reverted.
 #[derive(Clone, Copy)]
@@ -20,6 +22,8 @@ pub(crate) struct Run<'a> {
     pub(crate) running: Option<&'a RunningSteps>,
     /// The position in `running`.
     pub(crate) number: usize,
+    /// The step's further declarations, if it is part of a migration.
+    pub(crate) conversion: Option<&'a GroupConversion>,
 }
 
 impl<'a> Run<'a> {
@@ -30,6 +34,12 @@ impl<'a> Run<'a> {
     pub(crate) fn table(self, layout: Layout, name: &str) -> Result<(TableId, Shape), Misuse> {
         let unbound = || StateError::Damaged(format!("step {} has no table {name}", self.spec().name)).into();
         self.bound.bindings(layout).get(name).copied().ok_or_else(unbound)
+    }
+
+    /// Returns whether the step maintains an aggregate over an old table.
+    pub(crate) fn aggregates(self, table: &str) -> bool {
+        let conversion = self.running.and(self.conversion);
+        conversion.is_some_and(|it| it.aggregates.values().any(|it| it.table == table))
     }
 
     pub(crate) fn ledger(self) -> Result<TableId, Misuse> {
@@ -91,6 +101,11 @@ pub(crate) fn step_runs<'a>(buffer: &RowBuffer<'a>) -> impl Iterator<Item = Run<
         .candidate
         .is_none()
         .then_some(buffer.tables.version.manifest.version);
+    let tables = buffer.tables;
+    let conversion = move |step: &BoundStep| {
+        let contract = is_derived(&step.spec.name).then(|| tables.contract_of(step.version))?;
+        contract?.history.conversion(&step.spec.name)
+    };
     let steps = open.flat_map(|running| running.steps.iter().enumerate().map(move |step| (running, step)));
     let steps = steps.filter_map(move |(running, (number, step))| {
         let store = stores.iter().find(|it| it.id == step.store)?;
@@ -103,14 +118,16 @@ pub(crate) fn step_runs<'a>(buffer: &RowBuffer<'a>) -> impl Iterator<Item = Run<
             store,
             running,
             number,
+            conversion: conversion(&step.bound),
         })
     });
-    steps.chain(stores.iter().filter_map(|store| {
+    steps.chain(stores.iter().filter_map(move |store| {
         Some(Run {
             bound: store.reverted_step()?,
             store,
             running: None,
             number: 0,
+            conversion: store.reverted_step().and_then(conversion),
         })
     }))
 }

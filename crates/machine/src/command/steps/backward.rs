@@ -6,19 +6,19 @@ use bytes::Bytes;
 
 use super::forward::describe_group;
 use super::lookups::Lookups;
+use super::regrouping::Arrival;
 use super::{StepError, Steps, outcome};
 use crate::command::step_changes::{self, Changes, Previous, Run};
 use crate::tables::model::remainders::patch::{Item, difference};
 use crate::tables::model::steps::ledger::{GroupKey, Kind, Link, watch};
-use crate::tables::model::steps::merge::Merge;
-use crate::tables::model::steps::messages::{check_size, group_of};
+use crate::tables::model::steps::messages::{check_size, group_of, is_limit};
 use crate::tables::model::steps::remainder::{StepRemainder, document};
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows, Value, describe_row};
-use crate::{Failure, FailureCode, Misuse, Shape, TableId, limits};
+use crate::{Catalog, Failure, FailureCode, Feature, Misuse, Shape, TableId, limits};
 
 /// The cost above which a command fails. Changing it requires a new level.
-const COST_MAX: usize = 256 << 20;
+pub(super) const COST_MAX: usize = 256 << 20;
 
 /// The effect of a command on one group.
 struct Update {
@@ -35,14 +35,58 @@ struct Update {
 
 fn failure(run: Run<'_>, reason: &str) -> Misuse {
     let text = format!(
-        "the write could not be reverted, because step {} cannot convert it back: {reason}",
-        run.spec().name
+        "the write could not be reverted, because {} cannot convert it back: {reason}",
+        run.spec().title()
     );
     Misuse::Failed(Failure::new(FailureCode::MigrationFailed, text))
 }
 
-fn in_group<T>(run: Run<'_>, id: &[u8], result: Result<T, StepError>) -> Result<T, Misuse> {
-    outcome(result)?.map_err(|reason| failure(run, &format!("{}: {reason}", describe_group(id))))
+/// The start of the message of a write that exceeds a limit. It is not a [`crate::Cause`], because a takeover can transfer the
+/// reply to a cluster that runs an older release.
+const LIMIT_EXCEEDED: &str = "nothing was changed, because the write exceeds a limit of the open migration";
+
+/// Returns whether a command has failed because of a step's limit. That is no fault of the version, so it causes no revert.
+pub(crate) fn is_limit_failure(failure: &Failure) -> bool {
+    matches!(failure, Failure::Message { code: FailureCode::TooLarge, text } if text.starts_with(LIMIT_EXCEEDED))
+}
+
+fn limit_failure(catalog: &Catalog, run: Run<'_>, reason: &str) -> Misuse {
+    if !catalog.has(Feature::GroupLimitErrors) || run.spec().action.is_some() {
+        return failure(run, reason);
+    }
+    let text = format!(
+        "{LIMIT_EXCEEDED} {} ({reason}). The limit ends when its change is finalized",
+        run.spec().name
+    );
+    Misuse::Failed(Failure::new(FailureCode::TooLarge, text))
+}
+
+fn in_group<T>(catalog: &Catalog, run: Run<'_>, id: &[u8], result: Result<T, StepError>) -> Result<T, Misuse> {
+    outcome(result)?.map_err(|reason| {
+        let described = format!("{}: {reason}", describe_group(id));
+        if is_limit(&reason) {
+            limit_failure(catalog, run, &described)
+        } else {
+            failure(run, &described)
+        }
+    })
+}
+
+/// Gives the groups of `updates` the old rows that have arrived in them.
+fn add_arrivals(run: Run<'_>, updates: &mut [Update], arrivals: &mut [Arrival]) {
+    for arrival in arrivals {
+        let id = run.group_id(Layout::Old, &arrival.name, Some(&arrival.value));
+        match updates
+            .iter_mut()
+            .find(|it| it.new_id == arrival.group && it.old_id == id)
+        {
+            Some(update) => {
+                update.old.remove(&arrival.converted);
+                update.old.insert(arrival.name.clone(), arrival.value.clone());
+            }
+            None => arrival.displace(),
+        }
+    }
 }
 
 impl<'a> Steps<'_, 'a> {
@@ -62,18 +106,34 @@ impl<'a> Steps<'_, 'a> {
             .or_default()
             .own
             .extend(shared.clone());
-        let mut updates = Vec::new();
+        let (mut updates, mut arrivals) = (Vec::new(), self.begin_regrouping(run, Layout::New, &groups, changes)?);
         for (id, changed) in &groups {
             let old_id = self.unlink(run, id, &mut shared)?;
             updates.push(in_group(
+                self.tables.catalog,
                 run,
                 id,
                 self.merge_back(run, id, old_id.as_ref(), changes, changed),
             )?);
             if self.step_work().cost > COST_MAX {
-                return Err(failure(run, "the command changes too many groups"));
+                return Err(limit_failure(
+                    self.tables.catalog,
+                    run,
+                    "the command changes too many groups",
+                ));
             }
         }
+        add_arrivals(run, &mut updates, &mut arrivals);
+        self.end_regrouping(run, Layout::New, arrivals)?;
+        self.write_updates(run, updates, shared)
+    }
+
+    fn write_updates(
+        &mut self,
+        run: Run<'a>,
+        mut updates: Vec<Update>,
+        mut shared: BTreeSet<Name>,
+    ) -> Result<(), Misuse> {
         for update in &mut updates {
             for (name, value) in update
                 .existing
@@ -83,7 +143,7 @@ impl<'a> Steps<'_, 'a> {
             }
         }
         for update in updates.into_iter().filter(|it| !it.new.is_empty()) {
-            in_group(run, &update.new_id, self.write_back(run, &update))?;
+            in_group(self.tables.catalog, run, &update.new_id, self.write_back(run, &update))?;
             let group = update.old_id.map_or_else(
                 || GroupKey::new(Layout::New, &update.new_id),
                 |id| GroupKey::new(Layout::Old, &id),
@@ -139,7 +199,8 @@ impl<'a> Steps<'_, 'a> {
         for (row, description) in rows {
             let groups = self.watchers(run, row, &[], max + 1)?;
             if groups.len() > max {
-                return Err(failure(run, &format!("more than {max} groups look up {description}")));
+                let reason = format!("more than {max} groups look up {description}");
+                return Err(limit_failure(self.tables.catalog, run, &reason));
             }
             for group in groups {
                 ids.extend(self.link_of(run, &group)?.and_then(|it| it.new_id));
@@ -170,16 +231,22 @@ impl<'a> Steps<'_, 'a> {
         changes: &Changes,
         changed: &BTreeSet<Name>,
     ) -> Result<Update, StepError> {
-        let (group, mut lookups) = (
+        let (group, mut merge) = (
             self.transition(run, Layout::New, id, changes, changed)?,
-            Lookups::default(),
+            self.new_merge(),
         );
+        let lookups_at = |before| Lookups {
+            before,
+            own_key: old_id.zip(Some(id)),
+            ..Lookups::default()
+        };
+        let mut lookups = lookups_at(None);
         let after = self.convert_group(run, Layout::New, id, &group.after, &mut lookups)?;
         let existing = self.indexed_rows(run, Layout::Old, old_id)?;
         let mut down = |rows| {
-            outcome(self.convert_group(run, Layout::New, id, rows, &mut Lookups::before(changes))).map(Result::ok)
+            outcome(self.convert_group(run, Layout::New, id, rows, &mut lookups_at(Some(changes)))).map(Result::ok)
         };
-        let (mut merge, has_ended) = (Merge::default(), group.survivors.is_empty());
+        let has_ended = group.survivors.is_empty();
         if has_ended && group.moved.is_none() {
             merge.rows.clone_from(&after);
         } else if let Some(mut before) = down(&group.before)? {
@@ -333,7 +400,12 @@ impl<'a> Steps<'_, 'a> {
             let new_id = self
                 .link_of(run, &GroupKey::new(Layout::Old, &id))?
                 .and_then(|it| it.new_id);
-            let new = in_group(run, &id, self.indexed_rows(run, Layout::New, new_id.as_ref()))?;
+            let new = in_group(
+                self.tables.catalog,
+                run,
+                &id,
+                self.indexed_rows(run, Layout::New, new_id.as_ref()),
+            )?;
             let back = self.convert_group(
                 run,
                 Layout::New,
@@ -341,7 +413,7 @@ impl<'a> Steps<'_, 'a> {
                 &new,
                 &mut Lookups::default(),
             );
-            *converted = (Some(id.clone()), in_group(run, &id, back)?);
+            *converted = (Some(id.clone()), in_group(self.tables.catalog, run, &id, back)?);
         }
         Ok(difference(document(value.as_ref()), document(converted.1.get(&name))))
     }

@@ -13,17 +13,29 @@ use crate::tables::model::json;
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows, messages};
 use crate::{
-    Applications, Call, CallError, CallOutcome, Code, Context, Index, Manifest, Misuse, Pair, TimeMs, TransformError,
-    TransformFailure, Trap,
+    Applications, Call, CallError, CallOutcome, Code, Context, FailureCode, Feature, Index, Manifest, Misuse, Pair,
+    TimeMs, TransformError, TransformFailure, Trap, limits,
 };
 
 /// The cost of a call in addition to its bytes. Changing it requires a new level.
 const CALL_COST: usize = 4 << 10;
 
-enum Returned {
+pub(super) enum Returned {
     Output(Bytes),
     Request(Name),
 }
+
+impl Returned {
+    pub(super) fn into_output(self) -> Option<Bytes> {
+        match self {
+            Returned::Output(output) => Some(output),
+            Returned::Request(_) => None,
+        }
+    }
+}
+
+/// The request or the error because of which a function's result is discarded.
+type Interruption = Result<Name, StepError>;
 
 impl<'a> Steps<'_, 'a> {
     /// Converts the rows of a group in `layout` to the other layout.
@@ -103,19 +115,34 @@ impl<'a> Steps<'_, 'a> {
         payload: &[u8],
         lookups: &mut Lookups<'_>,
     ) -> Result<Returned, StepError> {
-        let version = self
-            .tables
-            .other_version(self.code_version(run))
-            .ok_or_else(missing_code)?;
-        // This is not a valid name for a declared query, so clients cannot run it.
-        let query = &format!("{}/{}", run.spec().name, layout.function());
+        let query = format!("{}/{}", run.spec().name, layout.function());
+        self.call_function(self.code_version(run), &query, payload, &mut |steps, name| {
+            if let Some(known) = lookups.results.get(&name) {
+                return Ok(known.clone());
+            }
+            if steps
+                .lookup_needs_code(run, layout, &name)
+                .map_err(|it| Err(it.into()))?
+            {
+                return Err(Ok(name));
+            }
+            steps.look_up(run, layout, lookups, name).map_err(Err)
+        })
+    }
+
+    /// Calls a function of a module. `query` is not a valid name for a declared query, so clients cannot run it.
+    pub(super) fn call_function(
+        &mut self,
+        version: crate::Version,
+        query: &str,
+        payload: &[u8],
+        look_up: &mut dyn FnMut(&mut Self, Name) -> Result<Option<Bytes>, Interruption>,
+    ) -> Result<Returned, StepError> {
+        let version = self.tables.other_version(version).ok_or_else(missing_code)?;
         // The placeholder has no size, so nothing leaks.
         let converter = std::mem::replace(&mut self.buffer.converter, Box::leak(Box::new(Busy)));
         let mut context = LookupContext {
-            steps: self,
-            run,
-            layout,
-            lookups,
+            look_up: &mut |name| look_up(self, name),
             interruption: None,
         };
         let outcome = converter.call(
@@ -134,6 +161,16 @@ impl<'a> Steps<'_, 'a> {
             (CallOutcome::Done(output), None) => Ok(Returned::Output(output)),
             (CallOutcome::Refused(refusal), None) => Err(reason_in(&refusal).into()),
             (CallOutcome::Trapped(Trap::Panic(text)), None) => Err(text.into()),
+            (CallOutcome::Trapped(Trap::Misuse(Misuse::Failed(failure))), None)
+                if failure.code() == FailureCode::TooLarge && self.tables.catalog.has(Feature::GroupLimitErrors) =>
+            {
+                Err(format!(
+                    "its result of more than {} {}",
+                    limits::DOCUMENT_BYTES_MAX,
+                    messages::OVERSIZED_RESULT
+                )
+                .into())
+            }
             (CallOutcome::Trapped(trap), None) => Err(describe(trap.into())),
         }
     }
@@ -151,7 +188,7 @@ fn reason_in(refusal: &[u8]) -> String {
 fn describe(failure: TransformFailure) -> StepError {
     StepError::Failed(match failure {
         TransformFailure::Message { text } => reason_in(text.as_bytes()),
-        TransformFailure::TooLarge { bytes } => format!("its result of {bytes} bytes is too large"),
+        TransformFailure::TooLarge { bytes } => format!("its result of {bytes} {}", messages::OVERSIZED_RESULT),
         TransformFailure::OutOfFuel => "it ran out of fuel".to_owned(),
         _ => "it trapped".to_owned(),
     })
@@ -169,31 +206,21 @@ impl Applications for Busy {
 }
 
 /// The context of a function. It allows only lookups.
-struct LookupContext<'c, 's, 'a, 'l> {
-    steps: &'c mut Steps<'s, 'a>,
-    run: Run<'a>,
-    layout: Layout,
-    lookups: &'c mut Lookups<'l>,
-    /// The request or the error because of which the function's result is discarded.
-    interruption: Option<Result<Name, StepError>>,
+struct LookupContext<'c> {
+    look_up: &'c mut dyn FnMut(Name) -> Result<Option<Bytes>, Interruption>,
+    interruption: Option<Interruption>,
 }
 
-impl Context for LookupContext<'_, '_, '_, '_> {
+impl Context for LookupContext<'_> {
     fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
-        let name = (table.to_owned(), Bytes::copy_from_slice(key));
-        if let Some(known) = self.lookups.results.get(&name) {
-            return Ok(known.clone());
-        }
-        if self.steps.lookup_needs_code(self.run, self.layout, &name)? {
-            self.interruption = Some(Ok(name));
-            return NoContext.get(table, key);
-        }
-        self.steps
-            .look_up(self.run, self.layout, self.lookups, name)
-            .or_else(|error| {
-                self.interruption = Some(Err(error));
+        match (self.look_up)((table.to_owned(), Bytes::copy_from_slice(key))) {
+            Ok(result) => Ok(result),
+            Err(Err(StepError::Host(Misuse::Stop(stop)))) => Err(Misuse::Stop(stop)),
+            Err(interruption) => {
+                self.interruption = Some(interruption);
                 NoContext.get(table, key)
-            })
+            }
+        }
     }
 
     fn put(&mut self, table: &str, key: &[u8], document: &[u8]) -> Result<(), Misuse> {

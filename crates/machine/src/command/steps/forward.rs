@@ -8,11 +8,11 @@ use super::lookups::Lookups;
 use super::{StepError, Steps, outcome};
 use crate::command::step_changes::{self, Changes, Run};
 use crate::tables::model::steps::ledger::{GroupKey, Link, Problem, watch};
-use crate::tables::model::steps::messages::{check_size, group_of};
+use crate::tables::model::steps::messages::{check_size, group_of, nearly_full, undeclared_key_change};
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows, Value, describe_row};
-use crate::{Misuse, RunningSteps};
+use crate::{Feature, Grouping, Misuse, RunningSteps};
 
 /// A group in both layouts.
 #[derive(Default)]
@@ -21,6 +21,8 @@ struct Derived {
     new: Rows,
     shared: Rows,
     new_id: Option<Bytes>,
+    /// The number of lookups of `up`.
+    lookups: usize,
 }
 
 /// Returns the text of a group's id. The id of a row without its grouping field is its table and key.
@@ -29,6 +31,18 @@ pub(super) fn describe_group(id: &[u8]) -> String {
         "group {:?}",
         String::from_utf8_lossy(id.strip_prefix(&[u8::MAX]).unwrap_or(id))
     )
+}
+
+/// Returns a table whose only row in a group has another key in the new layout.
+fn rekeyed_table<'r>(run: Run<'_>, old: &'r Rows, new: &Rows) -> Option<&'r String> {
+    let is_keyed = |table: &String| {
+        [&run.spec().from, &run.spec().to]
+            .iter()
+            .all(|it| it.get(table) == Some(&Grouping::Key))
+    };
+    let mut rows = old.keys().filter(|(table, _)| is_keyed(table));
+    let found = rows.find(|(table, key)| new.keys().any(|it| it.0 == *table && it.1 != key));
+    found.map(|(table, _)| table)
 }
 
 impl<'a> Steps<'_, 'a> {
@@ -46,7 +60,9 @@ impl<'a> Steps<'_, 'a> {
                 self.notify(run, watch(Layout::New, run.table(Layout::New, &name.0)?.0, &name.1))?;
             }
         }
-        for (id, changed) in self.changed_groups(run, Layout::Old, changes)? {
+        let groups = self.changed_groups(run, Layout::Old, changes)?;
+        let mut arrivals = self.begin_regrouping(run, Layout::Old, &groups, changes)?;
+        for (id, changed) in groups {
             self.update_remainder(run, &id, changes, &changed)?;
             if is_converting {
                 self.step_work()
@@ -54,7 +70,8 @@ impl<'a> Steps<'_, 'a> {
                     .insert((run.store.id, GroupKey::new(Layout::Old, &id).0));
             }
         }
-        Ok(())
+        self.retain_arrivals(run, &mut arrivals)?;
+        self.end_regrouping(run, Layout::Old, arrivals)
     }
 
     /// Replaces the new rows of a group with those that its old rows and its remainder give.
@@ -88,17 +105,13 @@ impl<'a> Steps<'_, 'a> {
                 run.row_id(Layout::New, holder)?,
             )?;
         }
-        let mut lookups = Lookups::default();
+        let (old_id, new_id) = (group.id_in(Layout::Old), derived.new_id.clone());
+        let mut lookups = Lookups {
+            own_key: old_id.as_ref().zip(new_id.as_ref()),
+            ..Lookups::default()
+        };
         if problem.is_none() {
-            problem = match outcome(self.check_down(run, &derived, &mut lookups))? {
-                Ok(removed) => removed.map(|name| {
-                    (
-                        Problem::RemovesRows,
-                        format!("the new layout lacks {}", describe_row(&name)),
-                    )
-                }),
-                Err(reason) => Some((Problem::Failed, reason)),
-            };
+            problem = self.problem_of(run, &derived, &mut lookups)?;
         }
         link.watches.append(&mut lookups.watches);
         self.count_dependents(run, &before, &link, &lookups)?;
@@ -115,6 +128,26 @@ impl<'a> Steps<'_, 'a> {
         self.replace_link(run, group, &before, &link)
     }
 
+    /// Returns the reason why a converted group blocks the switch, if it does. Records the lookups of `down`.
+    fn problem_of(
+        &mut self,
+        run: Run<'a>,
+        derived: &Derived,
+        lookups: &mut Lookups<'_>,
+    ) -> Result<Option<(Problem, String)>, Misuse> {
+        Ok(match outcome(self.check_down(run, derived, lookups))? {
+            Err(reason) => Some((Problem::Failed, reason)),
+            Ok(Some(name)) => Some((
+                Problem::RemovesRows,
+                format!("the new layout lacks {}", describe_row(&name)),
+            )),
+            // The step of a collection has groups of one document, and no approval.
+            Ok(None) if run.spec().action.is_some() || !self.tables.catalog.has(Feature::GroupLimitErrors) => None,
+            Ok(None) => nearly_full([&derived.old, &derived.new], derived.lookups.max(lookups.results.len()))
+                .map(|reason| (Problem::PopularRow, reason)),
+        })
+    }
+
     /// Computes a group's new rows, and adds the rows on which the result depends to `link`.
     fn derive_group(
         &mut self,
@@ -125,7 +158,7 @@ impl<'a> Steps<'_, 'a> {
     ) -> Result<Derived, StepError> {
         let mut derived = Derived::default();
         match group.id_in(Layout::Old) {
-            Some(id) => (derived.old, derived.new) = self.restore_group(run, &id, link)?,
+            Some(id) => derived = self.restore_group(run, &id, link)?,
             None => {
                 derived.new = step_changes::step_remainder(self.buffer, run, &StepRemainder::key_of(group))?
                     .unwrap_or_default()
@@ -158,7 +191,7 @@ impl<'a> Steps<'_, 'a> {
     }
 
     /// Returns the old rows of a group, and the result of `up` with the remainder applied.
-    fn restore_group(&mut self, run: Run<'a>, id: &Bytes, link: &mut Link) -> Result<(Rows, Rows), StepError> {
+    fn restore_group(&mut self, run: Run<'a>, id: &Bytes, link: &mut Link) -> Result<Derived, StepError> {
         let remainder = self.update_remainder(run, id, &Changes::new(), &BTreeSet::new())?;
         let old = self.indexed_rows(run, Layout::Old, Some(id))?;
         let mut lookups = if remainder.anchor.is_some() {
@@ -178,11 +211,21 @@ impl<'a> Steps<'_, 'a> {
             Err(_) if remainder.is_complete && remainder.anchor.is_none() => Rows::new(),
             converted => converted?,
         };
-        let mut displaced = Vec::new();
+        if run.conversion.is_some_and(|it| !it.changes_keys)
+            && let Some(table) = rekeyed_table(run, &old, &converted)
+        {
+            return Err(format!("`up` failed: {}", undeclared_key_change(table)).into());
+        }
+        let (mut displaced, lookups) = (Vec::new(), lookups.results.len());
         let mut new = remainder.apply(&converted, &mut displaced);
         displaced.extend(self.remove_violations(run, id, remainder, &converted, &mut new)?);
         self.displace_from_group(run, Layout::Old, old.keys().next(), displaced)?;
-        Ok((old, new))
+        Ok(Derived {
+            old,
+            new,
+            lookups,
+            ..Derived::default()
+        })
     }
 
     /// Returns a row of another group that has the derived group's id or one of its keys. Displaces such a group instead if

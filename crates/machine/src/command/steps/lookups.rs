@@ -11,13 +11,13 @@ use crate::tables::model::moves::fields::with_fields_of;
 use crate::tables::model::steps::ledger::{GroupKey, Kind, watch};
 use crate::tables::model::steps::remainder::{Pins, StepRemainder};
 use crate::tables::model::steps::spec::Layout;
-use crate::tables::model::steps::{Name, Value};
-use crate::{Digest, Misuse, Shape, limits};
+use crate::tables::model::steps::{Name, Value, messages};
+use crate::{Digest, Feature, Misuse, Shape, limits};
 
 // The names of the virtual tables. A table's name follows the last two.
 const DIGEST: &str = "/digest";
-const NEW_KEY: &str = "/new-key/";
-const OLD_KEY: &str = "/old-key/";
+pub(super) const NEW_KEY: &str = "/new-key/";
+pub(super) const OLD_KEY: &str = "/old-key/";
 
 /// The lookups of one conversion.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(super) struct Lookups<'l> {
     /// The changes to ignore, in order to convert a group as it was before them.
     pub before: Option<&'l Changes>,
     pub pins: Option<&'l Pins>,
-    /// The old and the new id of the group, if the new id replaces its generated key.
+    /// The old and the new id of the group, which take precedence over its generated key and over its link.
     pub own_key: Option<(&'l Bytes, &'l Bytes)>,
     /// Whether the function has used `own_key`, and it differs from the generated key.
     pub needs_own_key: bool,
@@ -66,12 +66,12 @@ impl Run<'_> {
     }
 }
 
-fn json_string(text: &[u8]) -> Option<Bytes> {
+pub(super) fn json_string(text: &[u8]) -> Option<Bytes> {
     Some(quoted(&String::from_utf8_lossy(text)).into())
 }
 
 /// Returns a name-based UUID of version 8 (RFC 9562, section 5.8). It needs no state to survive a revert.
-fn generated_key(application: &str, step: &str, id: &[u8]) -> Bytes {
+pub(super) fn generated_key(application: &str, step: &str, id: &[u8]) -> Bytes {
     let Digest(mut bytes) = Digest::of(&[application.as_bytes(), step.as_bytes(), id].join(&b'/'));
     (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x80, bytes[8] & 0x3f | 0x80);
     let hex = Digest(bytes).to_string();
@@ -122,11 +122,16 @@ impl<'a> Steps<'_, 'a> {
         name: Name,
     ) -> Result<Option<Bytes>, StepError> {
         if lookups.results.len() >= limits::STEP_LOOKUPS_MAX {
-            return Err(format!("it exceeds the limit of {} lookups", limits::STEP_LOOKUPS_MAX).into());
+            return Err(messages::too_many_lookups().into());
         }
         let (table, key) = &name;
         let result = if table == DIGEST {
             json_string(&Digest::of(key).to_string().as_bytes()[..32])
+        } else if StepRemainder::is_aggregate(&name) && run.conversion.is_some() {
+            if layout == Layout::New {
+                return Err("only `up` can look up an aggregate".to_owned().into());
+            }
+            Some(self.look_up_aggregate(run, lookups, &name)?)
         } else if let Some(table) = table.strip_prefix(NEW_KEY).filter(|_| layout == Layout::Old) {
             json_string(&self.new_key(run, lookups, table, key)?)
         } else if let Some(table) = table.strip_prefix(OLD_KEY).filter(|_| layout == Layout::New) {
@@ -160,7 +165,7 @@ impl<'a> Steps<'_, 'a> {
             .iter()
             .map(|((_, key), it)| key.len() + it.as_ref().map_or(0, Bytes::len));
         if bytes.sum::<usize>() > limits::STEP_GROUP_BYTES_MAX {
-            return Err(format!("its lookups exceed the limit of {} bytes", limits::STEP_GROUP_BYTES_MAX).into());
+            return Err(messages::oversized_lookups().into());
         }
         Ok(result)
     }
@@ -178,8 +183,17 @@ impl<'a> Steps<'_, 'a> {
         found.ok_or_else(|| format!("it translates a key of table {table:?}, which no step of this upgrade converts"))
     }
 
-    fn new_key(&self, run: Run<'a>, lookups: &mut Lookups<'_>, table: &str, id: &Bytes) -> Result<Bytes, StepError> {
+    pub(super) fn new_key(
+        &self,
+        run: Run<'a>,
+        lookups: &mut Lookups<'_>,
+        table: &str,
+        id: &Bytes,
+    ) -> Result<Bytes, StepError> {
         let owner = self.step_of_keys(run, Layout::Old, table, id)?;
+        if owner.conversion.is_some_and(|it| !it.changes_keys) {
+            return Err(messages::undeclared_key_change(table).into());
+        }
         let generated = generated_key(self.buffer.application(), &owner.spec().name, id);
         if let Some((_, own)) = lookups
             .own_key
@@ -200,13 +214,32 @@ impl<'a> Steps<'_, 'a> {
         Ok(key)
     }
 
-    fn old_key(&self, run: Run<'a>, lookups: &mut Lookups<'_>, table: &str, id: &Bytes) -> Result<Bytes, StepError> {
+    pub(super) fn old_key(
+        &self,
+        run: Run<'a>,
+        lookups: &mut Lookups<'_>,
+        table: &str,
+        id: &Bytes,
+    ) -> Result<Bytes, StepError> {
         let (owner, ledger) = (self.step_of_keys(run, Layout::New, table, id)?, run.ledger()?);
         let key = Kind::OldKey.key(owner.number, &[id]);
         lookups.watches.insert(watch(Layout::Old, ledger, &key));
         let recorded = match lookups.before.and_then(|it| it.get(&(ledger, Shape(0)))?.get(&key[..])) {
             Some(previous) => previous.value.as_ref().map(|it| it.document.clone()),
-            None => self.ledger_get(run, &key)?,
+            None => match self.ledger_get(run, &key)? {
+                None if self.tables.catalog.has(Feature::RegroupedRows) => {
+                    let own = lookups
+                        .own_key
+                        .filter(|(_, new)| *new == id && owner.store.id == run.store.id);
+                    match own {
+                        Some((old, _)) => Some(old.clone()),
+                        None => self
+                            .owner_of(owner, id)?
+                            .and_then(|(group, _)| group.id_in(Layout::Old)),
+                    }
+                }
+                recorded => recorded,
+            },
         };
         Ok(recorded.unwrap_or_else(|| id.clone()))
     }

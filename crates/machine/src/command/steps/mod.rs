@@ -1,5 +1,6 @@
 //! Converts the groups that a set of writes has changed to the layout of the inactive version (docs/adr/0040).
 
+mod aggregates;
 mod backward;
 mod calls;
 mod capture;
@@ -8,7 +9,9 @@ mod forward;
 mod groups;
 mod ledger;
 mod lookups;
+mod payloads;
 mod queue;
+mod regrouping;
 mod remainders;
 mod shared_rows;
 
@@ -26,8 +29,13 @@ use crate::command::row_writer::RowWriter;
 use crate::command::step_changes::{self, StepChanges};
 use crate::command::tables::Tables;
 use crate::command::timers::Timers;
+use crate::tables::model::steps::Name;
 use crate::tables::model::steps::spec::Layout;
+use crate::tables::model::timers::stamp::Carrier;
 use crate::{Misuse, StepStatus, TableId};
+
+pub(crate) use backward::is_limit_failure;
+pub(crate) use payloads::Subject;
 
 /// The progress of the steps within one set of writes.
 #[derive(Default)]
@@ -46,6 +54,10 @@ struct StepWork {
     cost: usize,
     /// The statuses to copy to the catalog.
     statuses: BTreeMap<TableId, StepStatus>,
+    /// The rows of the other layout whose retained values follow them to another group.
+    followed: BTreeSet<Name>,
+    /// The timers and calls that the command has set, and that have no stamp yet.
+    carriers: BTreeSet<(Carrier, Bytes)>,
 }
 
 impl StepState {
@@ -155,6 +167,7 @@ impl Steps<'_, '_> {
         let own = self.buffer.replace_written_bytes(0);
         while let Some(changes) = self.step_changes.take() {
             for run in step_changes::step_runs(self.buffer) {
+                self.update_aggregates(run, &changes)?;
                 match step_changes::written_layout(self.buffer, run) {
                     Layout::Old => self.observe_old_writes(run, &changes)?,
                     Layout::New => self
@@ -165,6 +178,7 @@ impl Steps<'_, '_> {
         }
         self.capture_written()?;
         self.convert_pending()?;
+        self.stamp_carriers()?;
         self.indexes.update_indexes(self.buffer, self.remainders, self.checks)?;
         self.buffer.replace_written_bytes(own);
         Ok(())

@@ -64,10 +64,11 @@ impl<'a> Steps<'_, 'a> {
         let Some(run) = step_changes::step_run(self.buffer, store) else {
             return Ok(());
         };
-        let (Scan::Index(table) | Scan::Convert(table)) = scan else {
-            return self.restore_record(run, key);
+        let name = match scan {
+            Scan::Restore => return self.restore_record(run, key),
+            Scan::Aggregate(table) => return self.aggregate_row(run, &(table.to_owned(), key.clone())),
+            Scan::Index(table) | Scan::Convert(table) => (table.to_owned(), key.clone()),
         };
-        let name = (table.to_owned(), key.clone());
         let value = step_changes::step_value(self.buffer, self.expiry, self.remainders, run, Layout::Old, &name)?;
         if let Scan::Index(_) = scan {
             self.index_member(run, Layout::Old, &name, None, value.as_ref());

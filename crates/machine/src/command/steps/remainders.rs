@@ -17,7 +17,7 @@ use crate::tables::model::steps::remainder::{Pin, PinnedRow, Pins, StepRemainder
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows};
 use crate::tables::model::timers::owner_of_rows;
-use crate::{Misuse, Row, TableId};
+use crate::{Feature, Misuse, Row, TableId};
 
 impl Run<'_> {
     pub(super) fn members(self, old: &Rows) -> BTreeSet<Name> {
@@ -36,7 +36,8 @@ impl<'a> Steps<'_, 'a> {
             return Ok(());
         }
         for (remainder, other, change) in [(after, &before, 1), (&before, after, -1)] {
-            for name in remainder.pins.keys().filter(|name| !other.pins.contains_key(*name)) {
+            let rows = remainder.pins.keys().filter(|name| !StepRemainder::is_aggregate(name));
+            for name in rows.filter(|name| !other.pins.contains_key(*name)) {
                 self.update_pinned(run, name, |it| it.pins = it.pins.saturating_add_signed(change))?;
             }
         }
@@ -78,16 +79,38 @@ impl<'a> Steps<'_, 'a> {
         let rows = lookups
             .rows()
             .filter(|((_, key), _)| key.len() <= crate::limits::KEY_BYTES_MAX);
-        rows.map(|(name, value)| {
-            Ok((
-                name.clone(),
-                Pin {
-                    value: value.clone(),
-                    changes: self.pinned(run, name)?.changes,
-                },
-            ))
-        })
-        .collect()
+        let aggregates = lookups
+            .results
+            .iter()
+            .filter(|(name, _)| StepRemainder::is_aggregate(name));
+        let pins = rows.chain(aggregates).map(|(name, value)| {
+            let is_row = !StepRemainder::is_aggregate(name);
+            let changes = if is_row { self.pinned(run, name)?.changes } else { 0 };
+            let value = value.clone();
+            Ok((name.clone(), Pin { value, changes }))
+        });
+        pins.collect()
+    }
+
+    /// Returns the pins of a remainder whose rows or aggregates the old version has not changed.
+    pub(super) fn current_pins(&self, run: Run<'a>, remainder: &StepRemainder) -> Result<Pins, Misuse> {
+        let mut current = Pins::new();
+        for (name, pin) in &remainder.pins {
+            let has_changed = if StepRemainder::is_aggregate(name) {
+                self.has_aggregate_changed(run, name, pin.value.as_ref())?
+            } else {
+                self.pinned(run, name)?.changes != pin.changes
+            };
+            current.extend((!has_changed).then(|| (name.clone(), pin.clone())));
+        }
+        Ok(current)
+    }
+
+    pub(super) fn new_merge(&self) -> Merge {
+        Merge {
+            keeps_keys: self.tables.catalog.has(Feature::RegroupedRows),
+            ..Merge::default()
+        }
     }
 
     /// Applies the old version's writes to the remainder of the group `id`, and returns the result. `changed` has the
@@ -103,10 +126,7 @@ impl<'a> Steps<'_, 'a> {
         let Some(known) = step_changes::step_remainder(self.buffer, run, &key)? else {
             return Ok(StepRemainder::default());
         };
-        let mut current = Pins::new();
-        for (name, pin) in &known.pins {
-            current.extend((self.pinned(run, name)?.changes == pin.changes).then(|| (name.clone(), pin.clone())));
-        }
+        let current = self.current_pins(run, &known)?;
         let is_current = current.len() == known.pins.len() && known.anchor.is_none();
         if is_current && changed.is_empty() {
             return Ok(known);
@@ -154,6 +174,7 @@ impl<'a> Steps<'_, 'a> {
         let [earlier, pins] =
             [&known.pins, pins].map(|all| Pins::from_iter(all.clone().into_iter().filter(|(name, _)| !is_miss(name))));
         let (base, mut lookups) = (known.anchor.as_ref().unwrap_or(&group.before), Lookups::pinned(&pins));
+        let mut merge = self.new_merge();
         let mut up = |rows, lookups: &mut Lookups<'_>| {
             outcome(self.convert_group(run, Layout::Old, id, rows, lookups)).map(Result::ok)
         };
@@ -163,7 +184,6 @@ impl<'a> Steps<'_, 'a> {
                 ..known.clone()
             });
         };
-        let mut merge = Merge::default();
         if let Some(mut before) = up(base, &mut Lookups::pinned(&known.pins))? {
             merge.rows = known.apply(&before, &mut merge.displaced);
             if earlier.len() < known.pins.len() {
@@ -219,11 +239,12 @@ impl<'a> Steps<'_, 'a> {
         run: Run<'a>,
         layout: Layout,
         holder: Option<&Name>,
-        values: Vec<(Name, Item)>,
+        mut values: Vec<(Name, Item)>,
     ) -> Result<(), Misuse> {
         let Some(holder) = holder else {
             return Ok(());
         };
+        values.retain(|(name, _)| self.state.work.as_ref().is_none_or(|it| !it.followed.contains(name)));
         let previous = self.tables.before.filter(|_| layout == Layout::New);
         let version = previous.map_or(run.store.version, |it| it.manifest.version);
         for ((table, key), mut item) in values {

@@ -8,6 +8,7 @@ use self::version::with_version;
 use crate::command::buffer::RowBuffer;
 use crate::outcome::failure::Oversize;
 use crate::tables::model::indexes::bounds::prefix_range;
+use crate::tables::model::timers::stamp::is_stamped;
 use crate::tables::model::timers::{TIMER_TABLE, Timer, due_key, exemption_key, failure_key, key_of, parts, row_of};
 use crate::{Cause, Feature, Misuse, Pair, Row, Shape, TIMERS, TimeMs, limits};
 
@@ -43,7 +44,10 @@ impl Timers {
                 return Err(Misuse::Failed(Oversize::Document { bytes }.failure()));
             }
             Some(document) => {
-                let timer = Timer::read(document).ok_or(Misuse::Failed(Cause::InvalidTimer.into()))?;
+                let is_forged = is_stamped(document) && buffer.tables.catalog.has(Feature::MigrationHistory);
+                let timer = Timer::read(document)
+                    .filter(|_| !is_forged)
+                    .ok_or(Misuse::Failed(Cause::InvalidTimer.into()))?;
                 Some((timer.at, document))
             }
             None => None,
@@ -116,6 +120,19 @@ pub(crate) fn timer_document(buffer: &RowBuffer<'_>, key: &[u8]) -> Result<Optio
     }
     let timer = timer_of(buffer, buffer.application(), key)?;
     Ok(timer.map(|(_, document)| document))
+}
+
+/// Replaces the document of an existing timer.
+pub(crate) fn replace_document(buffer: &mut RowBuffer<'_>, key: &[u8], document: &[u8]) -> Result<(), Misuse> {
+    let owner = buffer.application();
+    if let Some((due, _)) = timer_of(buffer, owner, key)? {
+        buffer.insert(
+            TIMER_TABLE,
+            &key_of(owner, key),
+            Some(Row::system(row_of(due, document))),
+        );
+    }
+    Ok(())
 }
 
 /// Returns a timer's due time and document.

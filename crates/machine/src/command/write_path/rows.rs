@@ -6,6 +6,7 @@ use super::WritePath;
 use crate::command::buffer::RowId;
 use crate::command::row_writer::UndeclaredFields;
 use crate::command::{calls, expiry, timers};
+use crate::tables::model::timers::stamp::Carrier;
 use crate::{Misuse, TimeMs, limits};
 
 impl WritePath<'_> {
@@ -14,8 +15,8 @@ impl WritePath<'_> {
     pub(crate) fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         let (id, shape) = match self.buffer.tables.find(table) {
             Ok(found) => found,
-            Err(_) if timers::is_timer_table(&self.buffer, table) => return timers::timer_document(&self.buffer, key),
-            Err(_) if calls::is_call_table(&self.buffer, table) => return calls::call_document(&self.buffer, key),
+            Err(_) if timers::is_timer_table(&self.buffer, table) => return self.get_carrier(Carrier::Timer, key),
+            Err(_) if calls::is_call_table(&self.buffer, table) => return self.get_carrier(Carrier::Call, key),
             Err(unknown) => {
                 let expiring = expiry::expiry_table(&self.buffer, table).ok_or(unknown)?;
                 return expiry::expiry_text(&self.buffer, expiring, key);
@@ -32,6 +33,16 @@ impl WritePath<'_> {
                 .map(Some),
             Some(_) | None => Ok(None),
         }
+    }
+
+    fn get_carrier(&mut self, carrier: Carrier, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        let stored = match carrier {
+            Carrier::Timer => timers::timer_document(&self.buffer, key)?,
+            Carrier::Call => calls::call_document(&self.buffer, key)?,
+        };
+        stored
+            .map(|it| self.steps().document_in_layout(carrier, key, it))
+            .transpose()
     }
 
     #[inline]
@@ -68,13 +79,17 @@ impl WritePath<'_> {
         document: Option<&[u8]>,
         unknown: Misuse,
     ) -> Result<(), Misuse> {
-        if timers::is_timer_table(&self.buffer, table) {
-            self.timers.set_timer(&mut self.buffer, key, document)
+        let carrier = if timers::is_timer_table(&self.buffer, table) {
+            self.timers.set_timer(&mut self.buffer, key, document)?;
+            Carrier::Timer
         } else if calls::is_call_table(&self.buffer, table) {
-            self.calls.set_call(&mut self.buffer, key, document)
+            self.calls.set_call(&mut self.buffer, key, document)?;
+            Carrier::Call
         } else {
             let expiring = expiry::expiry_table(&self.buffer, table).ok_or(unknown)?;
-            self.writer().set_expiry(expiring, key, document)
-        }
+            return self.writer().set_expiry(expiring, key, document);
+        };
+        self.steps().record_carrier(carrier, key);
+        Ok(())
     }
 }

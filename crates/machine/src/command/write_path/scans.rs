@@ -8,6 +8,7 @@ use super::WritePath;
 use crate::command::buffer::RowId;
 use crate::command::timers;
 use crate::tables::model::indexes::bounds::{position_of, range};
+use crate::tables::model::timers::stamp::Carrier;
 use crate::{Cause, Misuse, Pair, Row, Shape, TableId, limits};
 
 /// An index that a scan has requested by name.
@@ -34,7 +35,13 @@ impl<'a> WritePath<'a> {
         let (id, shape) = match self.buffer.tables.find(table) {
             Ok(found) => found,
             Err(_) if timers::is_timer_table(&self.buffer, table) => {
-                return timers::scan_timers(&self.buffer, start, end, limit, reverse);
+                let (mut pairs, more) = timers::scan_timers(&self.buffer, start, end, limit, reverse)?;
+                for (key, document) in &mut pairs {
+                    *document = self
+                        .steps()
+                        .document_in_layout(Carrier::Timer, key, std::mem::take(document))?;
+                }
+                return Ok((pairs, more));
             }
             Err(_) => return self.scan_index(table, start, end, limit, reverse),
         };

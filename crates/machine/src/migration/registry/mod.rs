@@ -211,6 +211,7 @@ fields!(Machine {
     has_incoming_migration: [],
     timer_next: [],
     timer_due: [],
+    carried: [],
     commands_run: [],
     recently_written: [],
     trail: [],

@@ -127,6 +127,7 @@ const PARTS: &[Part] = &[
     field!(observations),
     field!(partly_purged),
     field!(deferred_proposers),
+    contract_field!(history),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -13,8 +13,8 @@ use crate::tables::model::steps::ledger::GroupKey;
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingStep, RunningSteps, StateError,
-    StateRead, StepStatus, Stop, TableId, limits,
+    BlockerKind, BoundStep, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingStep, RunningSteps,
+    StateError, StateRead, StepStatus, Stop, TableId, limits,
 };
 
 impl Catalog {
@@ -125,11 +125,20 @@ fn visit(mut steps: Steps<'_, '_>, running: &RunningSteps, batch: &RowBatch, row
 impl Machine {
     fn next_step_rows(
         &mut self,
-        running: &RunningSteps,
+        (tables, running): (&Tables<'_>, &RunningSteps),
         state: &dyn StateRead,
         rows: u64,
     ) -> Result<RowBatch, StateError> {
+        let aggregates = |step: &BoundStep, table: &str| {
+            let conversion = tables
+                .contract_of(step.version)
+                .and_then(|it| it.history.conversion(&step.spec.name));
+            conversion.is_some_and(|it| it.aggregates.values().any(|it| it.table == table))
+        };
         match running.current_scan() {
+            Some((number, _, Scan::Aggregate(table))) if !aggregates(&running.steps[number].bound, table) => {
+                Ok(RowBatch::default())
+            }
             Some((_, store, Scan::Restore)) => {
                 // This key follows the records of all old groups, whose ids never start with two such bytes.
                 let first = StepRemainder::key_of(&GroupKey::new(Layout::Old, &[u8::MAX; 2]));
@@ -164,7 +173,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let (batch, time) = (
-            self.next_step_rows(running, &*world.txn, fill.rows)?,
+            self.next_step_rows((tables, running), &*world.txn, fill.rows)?,
             self.position.time,
         );
         let scan = running.current_scan();
@@ -184,7 +193,7 @@ impl Machine {
             .open_steps_mut(&fill.application)
             .find(|it| it.ledger == running.ledger);
         if let Some(((number, _, scan), running)) = scan.zip(stored) {
-            if let Scan::Convert(_) = scan {
+            if let Scan::Aggregate(_) | Scan::Convert(_) = scan {
                 running.steps[number].scanned += visited as u64;
             }
             if !batch.more && visited == batch.rows.len() {

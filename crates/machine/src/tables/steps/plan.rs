@@ -89,7 +89,7 @@ pub(crate) fn check(
         let pointer = position.map_or_else(|| "/steps".to_owned(), |position| format!("/steps/{position}"));
         Err((
             pointer,
-            refused("rows_unmoved", format!("step {} cannot run: {reason}", step.name)),
+            refused("rows_unmoved", format!("{} cannot run: {reason}", step.title())),
         ))
     };
     if let Some((step, reason)) = super::detached::conflict(catalog, plan, safeguards) {

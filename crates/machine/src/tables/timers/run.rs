@@ -5,7 +5,6 @@ use bytes::Bytes;
 use super::application_of;
 use super::failed::TimerFailure;
 use crate::command::buffer::has_holds;
-use crate::command::internal::Origin;
 use crate::command::run::command_outcome;
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
@@ -13,6 +12,7 @@ use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::quoted;
 use crate::tables::model::steps::spec::Layout;
+use crate::tables::model::timers::stamp::Carrier;
 use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, load_timer, row_of};
 use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, Stop, TableId, TimeMs, Trap, limits};
 
@@ -129,7 +129,7 @@ impl Machine {
             payload: read.payload,
         };
         let outcome = self
-            .run_from(Origin::Timer, index, position, &request, world)?
+            .run_carried(Carrier::Timer, document, (index, position), &request, world)?
             .into_stored(&self.catalog);
         let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);

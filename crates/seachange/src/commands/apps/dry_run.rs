@@ -74,7 +74,11 @@ pub async fn require(
         for check in report.checks.iter().filter(|check| check.verdict == Verdict::Warning) {
             output::progress(format!("warning: {}", output::one_line(&check.what)));
         }
-        for check in report.checks.iter().filter(|check| check.name == "rewritten_rows") {
+        for check in report
+            .checks
+            .iter()
+            .filter(|check| matches!(&*check.name, "rewritten_rows" | "migrations"))
+        {
             output::progress(format!("note: {}", output::one_line(&check.what)));
         }
         return Ok(());

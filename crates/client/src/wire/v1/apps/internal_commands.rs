@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::StepDeclaration;
+use super::{BaselineDeclaration, MigrationDeclaration, StepDeclaration};
 
 /// The response to `GET /v1/apps/{app}/internal-commands`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -28,6 +28,15 @@ pub struct InternalCommands {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<StepDeclaration>>))]
     pub steps: BTreeMap<u32, Vec<StepDeclaration>>,
+    /// The declared migrations, by application version. Versions without a history are omitted. The active version's list is
+    /// the history that the cluster has applied.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<MigrationDeclaration>>))]
+    pub migrations: BTreeMap<u32, Vec<MigrationDeclaration>>,
+    /// The declared baseline, by application version. Versions without one are omitted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BaselineDeclaration>))]
+    pub baselines: BTreeMap<u32, BaselineDeclaration>,
     /// The steps that are part of the active layout, each with the first version that declared it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub applied_steps: BTreeMap<String, u32>,

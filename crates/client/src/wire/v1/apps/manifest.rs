@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::wire::TableSpec;
+use crate::wire::{BaselineDeclaration, MigrationDeclaration, TableSpec};
 
 /// An error that occurred while parsing a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +53,13 @@ pub struct AppManifest {
     /// `GET /v1/apps/{app}/internal-commands`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<StepDeclaration>,
+    /// The migrations, oldest first. They take the place of `moves`, `steps`, and the tables' shapes and conversions. Requires
+    /// level 5 unless the list is empty. Responses omit this field; see `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default, skip_serializing_if = "has_no_migration")]
+    pub migrations: Option<Vec<MigrationDeclaration>>,
+    /// The layout at which `migrations` starts, unless that is the application's first one. Responses omit this field too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<BaselineDeclaration>,
     /// Named JSON values that the application can read through `context.config`.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "json::field::object")]
@@ -81,6 +88,8 @@ impl AppManifest {
             expected_differences: Vec::new(),
             moves: Vec::new(),
             steps: Vec::new(),
+            migrations: None,
+            baseline: None,
             config: serde_json::Map::new(),
             endpoints: BTreeSet::new(),
         }
@@ -397,6 +406,11 @@ pub struct Named {
     /// The query's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
+}
+
+#[expect(clippy::ref_option, reason = "Serde passes a reference to the field")]
+fn has_no_migration(migrations: &Option<Vec<MigrationDeclaration>>) -> bool {
+    migrations.as_ref().is_none_or(Vec::is_empty)
 }
 
 fn first() -> Vec<u16> {

@@ -5,6 +5,7 @@ mod change;
 mod dry_run;
 mod internal_commands;
 mod manifest;
+mod migrations;
 mod plan;
 mod rehearsal;
 mod step_preview;
@@ -23,6 +24,9 @@ pub use internal_commands::InternalCommands;
 pub use manifest::{
     AppManifest, CommandDeclaration, DifferenceSpec, DowncastSpec, IndexSpec, ManifestError, MoveDeclaration, Named,
     SchemaSpec, StepDeclaration, StreamSpec, TableDeclaration, TableList, UpcastSpec,
+};
+pub use migrations::{
+    AggregateDeclaration, BaselineDeclaration, BaselineTable, GroupsDeclaration, MigrationDeclaration,
 };
 pub use plan::ChangePlan;
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};

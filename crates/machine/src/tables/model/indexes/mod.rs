@@ -5,7 +5,7 @@ mod elements;
 pub(crate) mod field_value;
 mod fingerprint;
 pub(crate) mod listing;
-mod values;
+pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -21,7 +21,7 @@ const OTHER: u8 = 8;
 
 /// Appends the encoding of the JSON value at the start of `value`. Returns whether the appended bytes identify the
 /// value. They do not for a missing value, `null`, and the values that are encoded as [`OTHER`].
-pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
+pub(crate) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
     let value = value.map_or(&b"null"[..], |text| &text[..json::length(text)]);
     let started = out.len();
     let encoded = match value {
@@ -91,7 +91,7 @@ pub(crate) struct Decimal<'n> {
 
 impl<'n> Decimal<'n> {
     /// Parses a JSON number of any length. The exponent saturates at `u32::MAX`.
-    pub(super) fn parse(number: &'n [u8]) -> Option<Decimal<'n>> {
+    pub(crate) fn parse(number: &'n [u8]) -> Option<Decimal<'n>> {
         let is_negative = number.starts_with(b"-");
         let number = &number[usize::from(is_negative)..];
         let (mantissa, exponent) = match number.iter().position(|byte| b"eE".contains(byte)) {
@@ -119,7 +119,7 @@ impl<'n> Decimal<'n> {
     }
 
     /// Returns the digits as values from 0 to 9, without leading or trailing zeros.
-    pub(super) fn digits(&self) -> impl Iterator<Item = u8> {
+    pub(crate) fn digits(&self) -> impl Iterator<Item = u8> {
         let digits = self.significant.iter().filter(|byte| **byte != b'.');
         digits.map(|digit| digit - b'0')
     }

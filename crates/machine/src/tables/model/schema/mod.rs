@@ -4,6 +4,7 @@
 //! level. An unsupported keyword or an exceeded limit makes a result undecidable, and is never an error.
 
 mod comparison;
+mod lookup;
 mod numbers;
 mod overlap;
 mod parser;

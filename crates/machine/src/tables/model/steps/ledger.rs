@@ -33,6 +33,12 @@ pub(crate) enum Kind {
     Status = 9,
     /// The number of groups that depend on a row of the new layout, by [`watch`].
     Dependents = 10,
+    /// What a row adds to an aggregate, by the aggregate's position and the row's key.
+    Contribution = 11,
+    /// The counts and the sum of an aggregate, by its position and bucket.
+    Total = 12,
+    /// A candidate for the result of an ordered aggregate, by its position, bucket, rank and the row's key.
+    Ranked = 13,
 }
 
 pub(crate) const QUEUED_GROUP: u8 = 0;
@@ -79,7 +85,7 @@ impl GroupKey {
 pub(crate) enum Problem {
     Failed = 0,
     RemovesRows = 1,
-    /// Too many groups look up a row. Its [`watch`] takes the place of the [`GroupKey`].
+    /// The group is close to a limit, or too many groups look up a row, whose [`watch`] takes the place of the [`GroupKey`].
     PopularRow = 2,
 }
 

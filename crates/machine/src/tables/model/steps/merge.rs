@@ -1,8 +1,8 @@
 //! The three-way merge that applies a write in one layout to a group's rows in the other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::pairing::unchanged_rows;
+use super::pairing::{edited_rows, unchanged_rows};
 use super::remainder::{StepRemainder, document, expiry};
 use super::{Name, Rows, Value};
 use crate::tables::model::remainders::patch::{self, Item};
@@ -15,6 +15,8 @@ pub(crate) struct Merge {
     pub(crate) displaced: Vec<(Name, Item)>,
     /// The values of the rows that a write has removed.
     pub(crate) removed: Vec<(Name, Item)>,
+    /// Whether an edited row keeps a key that the conversion does not know.
+    pub(crate) keeps_keys: bool,
 }
 
 impl Merge {
@@ -27,17 +29,21 @@ impl Merge {
                 .extend(StepRemainder::between(&actual, Some(before)).items());
         }
         let unmatched = unmatched_tables(&actual, before, after);
-        let (unchanged, covered): (BTreeSet<_>, BTreeSet<_>) = unmatched
+        let (unchanged, mut covered): (BTreeSet<_>, BTreeSet<_>) = unmatched
             .iter()
             .flat_map(|table| unchanged_rows(table, &actual, before, after))
             .unzip();
+        let edited = unmatched.iter().filter(|_| self.keeps_keys);
+        let edited = BTreeMap::from_iter(edited.flat_map(|table| edited_rows(table, &actual, before, after)));
+        covered.extend(edited.values());
         for name in actual.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let [actual, before, after] = [&actual, before, after].map(|rows| rows.get(name));
+            let converted = edited.get(name).copied().unwrap_or(name);
+            let (actual, before, after) = (actual.get(name), before.get(converted), after.get(converted));
             let named = |items: Vec<Item>| items.into_iter().map(|item| (name.clone(), item));
             let retained = || named(patch::difference(document(actual), document(before)));
             if unchanged.contains(name) {
                 self.rows.extend(actual.map(|it| (name.clone(), it.clone())));
-            } else if unmatched.contains(&name.0) {
+            } else if unmatched.contains(&name.0) && !edited.contains_key(name) {
                 self.displaced.extend(retained());
                 self.rows.extend(
                     after

@@ -136,6 +136,46 @@ pub(crate) fn oversized() -> String {
     format!("the group exceeds the limit of {rows} rows or {bytes} bytes")
 }
 
+pub(crate) fn too_many_lookups() -> String {
+    format!("it exceeds the limit of {} lookups", limits::STEP_LOOKUPS_MAX)
+}
+
+pub(crate) fn oversized_lookups() -> String {
+    format!("its lookups exceed the limit of {} bytes", limits::STEP_GROUP_BYTES_MAX)
+}
+
+pub(crate) fn undeclared_key_change(table: &str) -> String {
+    format!("it changes a key of table {table}, but the migration does not declare that it changes keys")
+}
+
+pub(crate) const OVERSIZED_RESULT: &str = "bytes is too large";
+
+/// Returns whether a group has failed because of its size, and not because of a fault in a function.
+pub(crate) fn is_limit(reason: &str) -> bool {
+    let reasons = [
+        &oversized(),
+        &too_many_lookups(),
+        &oversized_lookups(),
+        OVERSIZED_RESULT,
+    ];
+    reasons.iter().any(|it| reason.ends_with(it))
+}
+
+pub(crate) const NEARLY_FULL: &str = "it has used more than 90% of";
+
+/// Describes the limit that a group has nearly reached. Each layout is the result of a function, so that limit applies to both.
+pub(crate) fn nearly_full(layouts: [&Rows; 2], lookups: usize) -> Option<String> {
+    let rows = layouts.iter().map(|it| it.len()).max()?;
+    let bytes = layouts.iter().filter(|_| rows > 1).map(|it| bytes_of(it)).max();
+    let limits = [
+        (rows, limits::STEP_GROUP_ROWS_MAX, "rows"),
+        (bytes.unwrap_or_default(), limits::DOCUMENT_BYTES_MAX, "bytes"),
+        (lookups, limits::STEP_LOOKUPS_MAX, "lookups"),
+    ];
+    let (used, max, unit) = limits.into_iter().find(|(used, max, _)| used * 10 > max * 9)?;
+    Some(format!("{NEARLY_FULL} the limit of {max} {unit}: {used}"))
+}
+
 /// Returns the id of the group that `rows` form, or `None` if there are no rows.
 pub(crate) fn group_of(step: &TableStep, layout: Layout, rows: &Rows) -> Result<Option<Bytes>, String> {
     let id = |(name, value): (&Name, &Value)| {

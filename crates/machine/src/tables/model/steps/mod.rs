@@ -1,11 +1,13 @@
 //! The declaration and the replicated state of steps (docs/adr/0040).
 
+pub(crate) mod aggregate;
 pub(crate) mod ledger;
 pub(crate) mod merge;
 pub(crate) mod messages;
-mod pairing;
+pub(crate) mod pairing;
 pub(crate) mod remainder;
 pub(crate) mod spec;
+pub(crate) mod sum;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -171,7 +173,8 @@ pub struct StepStatus {
     pub failed: u64,
     /// The number of groups from which the step removes rows.
     pub removing: u64,
-    /// The number of new rows that more than [`limits::STEP_DEPENDENTS_MAX`] groups look up.
+    /// The number of new rows that more than [`limits::STEP_DEPENDENTS_MAX`] groups look up, and of groups that are close to
+    /// a limit. In both cases, commands can fail until the change is finalized.
     pub popular: u64,
     /// The number of queued tasks, each of which converts one or more groups again.
     pub queued: u64,
@@ -209,6 +212,8 @@ impl StepStatus {
 /// One pass of the backfill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scan<'s> {
+    /// Adds the rows of an old table to the aggregates over it, if there are any.
+    Aggregate(&'s str),
     /// Indexes an old table by group.
     Index(&'s str),
     /// Restores the rows of a reverted version that have no old rows.
@@ -228,13 +233,27 @@ impl RunningSteps {
             })
         };
         let indexed = tables().filter(|(number, _, name)| self.steps[*number].bound.spec.from[*name].is_indexed());
-        (indexed.map(|(number, id, name)| (number, id, Scan::Index(name))))
+        let derived = steps().filter(|(_, it)| spec::is_derived(&it.bound.spec.name));
+        let read = derived.flat_map(|(number, it)| {
+            let tables = it
+                .bound
+                .old
+                .iter()
+                .filter(|(name, _)| it.bound.spec.reads.contains_key(*name));
+            tables.map(move |(name, (id, _))| (number, *id, Scan::Aggregate(name)))
+        });
+        read.chain(indexed.map(|(number, id, name)| (number, id, Scan::Index(name))))
             .chain(steps().map(|(number, it)| (number, it.store, Scan::Restore)))
             .chain(tables().map(|(number, id, name)| (number, id, Scan::Convert(name))))
     }
 
     pub(crate) fn current_scan(&self) -> Option<(usize, TableId, Scan<'_>)> {
         self.scans().nth(usize::try_from(self.scan).ok()?)
+    }
+
+    /// Returns whether the aggregates cover every row yet.
+    pub(crate) fn has_aggregates(&self) -> bool {
+        !matches!(self.current_scan(), Some((.., Scan::Aggregate(_))))
     }
 
     /// Returns whether groups can be converted yet.
@@ -295,6 +314,7 @@ impl fmt::Display for PendingStep {
             status,
             ..
         } = self;
+        let name = spec::title(name);
         let groups = |count| format!("{count} {}", if count == 1 { "group" } else { "groups" });
         let sample = status.samples.first().map(|it| format!(" ({it})")).unwrap_or_default();
         let paused = if self.paused {
@@ -306,29 +326,36 @@ impl fmt::Display for PendingStep {
             let groups = groups(status.failed);
             write!(
                 formatter,
-                "step {name} cannot convert {groups}{sample}: update or delete those rows, or abort the change"
+                "{name} cannot convert {groups}{sample}: update or delete those rows, or abort the change"
             )
         } else if status.removing > 0 {
             let groups = groups(status.removing);
             write!(
                 formatter,
-                "step {name} removes rows from {groups}{sample}: update those rows, accept their removal (seachange change \
+                "{name} removes rows from {groups}{sample}: update those rows, accept their removal (seachange change \
                  approve {change}), or abort the change"
+            )
+        } else if status.popular > 0 && sample.contains(messages::NEARLY_FULL) {
+            write!(
+                formatter,
+                "{name} limits the growth of {} until finalization{sample}: accept that commands beyond a limit fail \
+                 (seachange change approve {change}), or abort the change and use an aggregate",
+                groups(status.popular)
             )
         } else if status.popular > 0 {
             write!(
                 formatter,
-                "step {name} makes rows read-only until finalization, because more than {} groups depend on each{sample}: \
+                "{name} makes rows read-only until finalization, because more than {} groups depend on each{sample}: \
                  accept that commands that change them fail (seachange change approve {change}), or abort the change",
                 limits::STEP_DEPENDENTS_MAX
             )
         } else if status.queued > 0 {
             write!(
                 formatter,
-                "step {name} is updating the rows that depend on changed rows{paused}"
+                "{name} is updating the rows that depend on changed rows{paused}"
             )
         } else {
-            write!(formatter, "step {name} is converting rows: {scanned} so far{paused}")
+            write!(formatter, "{name} is converting rows: {scanned} so far{paused}")
         }
     }
 }

@@ -25,9 +25,33 @@ pub(super) fn unchanged_rows<'r>(
         .collect()
 }
 
+/// Returns the actual rows of `table` whose documents a write changes, each with its name in `before` and `after`. It returns
+/// none if rows have only changed places, as they do if their keys are positions.
+pub(super) fn edited_rows<'r>(
+    table: &str,
+    actual: &'r Rows,
+    before: &'r Rows,
+    after: &'r Rows,
+) -> Vec<(&'r Name, &'r Name)> {
+    let mut pairs = pair(table, actual, before).unwrap_or_default();
+    let earlier: BTreeSet<_> = pairs
+        .iter()
+        .map(|(_, converted)| &before[*converted].document)
+        .collect();
+    pairs.retain(|(own, converted)| {
+        after.get(*converted).is_some_and(|it| *it != before[*converted])
+            && (own == converted || !after.contains_key(*own))
+    });
+    let has_shifted = pairs.iter().any(|(_, converted)| {
+        let document = &after[*converted].document;
+        *document != before[*converted].document && earlier.contains(document)
+    });
+    if has_shifted { Vec::new() } else { pairs }
+}
+
 /// Returns each actual row with its converted row, if they correspond one to one. Only the fields that distinguish the
 /// converted rows are compared, because any other field may be a default for a value that the conversion has lost.
-fn pair<'r>(table: &str, actual: &'r Rows, converted: &'r Rows) -> Option<Vec<(&'r Name, &'r Name)>> {
+pub(crate) fn pair<'r>(table: &str, actual: &'r Rows, converted: &'r Rows) -> Option<Vec<(&'r Name, &'r Name)>> {
     let objects = |rows: &'r Rows| -> Option<Vec<(&'r Name, Members<'r>)>> {
         let own = rows.iter().filter(|(name, _)| name.0 == table);
         own.map(|(name, value)| Some((name, members(&value.document)?)))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::aggregate::AGGREGATE;
 use super::ledger::GroupKey;
 use super::{Name, Rows, Value};
 use crate::log::codec::Codec;
@@ -167,8 +168,13 @@ impl StepRemainder {
         items
     }
 
+    /// Returns whether a pin has the value of an aggregate. It applies for as long as the aggregate has that value.
+    pub(crate) fn is_aggregate(name: &Name) -> bool {
+        name.0.starts_with(AGGREGATE)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.patches.is_empty() && self.key.is_none() && self.pins.is_empty()
+        self.patches.is_empty() && self.key.is_none() && self.pins.keys().all(StepRemainder::is_aggregate)
     }
 
     pub(crate) fn next_expiry(&self) -> Option<TimeMs> {

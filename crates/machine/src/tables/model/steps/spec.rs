@@ -198,11 +198,19 @@ impl TableStep {
             .flat_map(|(up, down)| [("up", up.as_str()), ("down", down.as_str())])
     }
 
+    /// Returns the kind and the name, for messages.
+    #[must_use]
+    pub fn title(&self) -> String {
+        title(&self.name)
+    }
+
     fn problem(&self) -> Option<String> {
-        if let Some(name) = self.table_names().chain([&self.name]).find(|name| !is_name(name)) {
-            return Some(format!(
-                "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
-            ));
+        invalid_name(self.table_names().chain([&self.name])).or_else(|| self.layout_problem())
+    }
+
+    pub(crate) fn layout_problem(&self) -> Option<String> {
+        if let Some(problem) = invalid_name(self.table_names()) {
+            return Some(problem);
         }
         let own = BTreeMap::from([(self.name.clone(), Grouping::Key)]);
         if self.action.is_some() && (self.from != own || self.to != own || !self.reads.is_empty()) {
@@ -230,6 +238,22 @@ impl TableStep {
             });
         grouping.or_else(|| self.reads.values().flatten().find_map(|fields| check_fields(fields)))
     }
+}
+
+/// Returns whether a step is part of a migration, whose name starts with a timestamp.
+pub(crate) fn is_derived(step: &str) -> bool {
+    step.starts_with(|it: char| it.is_ascii_digit())
+}
+
+pub(crate) fn title(step: &str) -> String {
+    format!("{} {step}", if is_derived(step) { "migration" } else { "step" })
+}
+
+pub(crate) fn invalid_name<'n>(mut names: impl Iterator<Item = &'n String>) -> Option<String> {
+    let name = names.find(|name| !is_name(name))?;
+    Some(format!(
+        "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
+    ))
 }
 
 /// Validates the steps that a version declares. Their tables need not exist, because a step may have been applied long ago.

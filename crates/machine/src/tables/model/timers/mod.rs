@@ -1,6 +1,7 @@
 //! The rows of the timer table, and the entry that resolves failed timers.
 
 pub(crate) mod holds;
+pub(crate) mod stamp;
 
 use bytes::Bytes;
 
