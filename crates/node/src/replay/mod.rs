@@ -26,6 +26,6 @@ pub use proof::{Proof, Witness};
 pub use recording::{RecordedEntry, Recording, Trial, Tried};
 pub use rule_changes::RuleChange;
 pub use runner::{First, Replay, Step};
-pub use sandbox::Sandbox;
+pub use sandbox::{Rejection, Sandbox, SandboxWrite};
 pub use tables::{RowDiffers, RowRead, TableCompared};
 pub use what_if::{Compared, EmittedEvent, EventsDiffer, OutcomesDiffer, WhatIf};

@@ -23,10 +23,21 @@ const NODE: NodeId = NodeId(1);
 const PUT: &str = "seachange-test-put";
 const BATCH_ROWS: u64 = 200;
 
+/// A table, a key, and a document or `None` for a deletion.
+pub type SandboxWrite = (String, Bytes, Option<Bytes>);
+
+/// The reason why a command has had no effect.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// Whether a row could not be converted, as opposed to a limit or a unique index.
+    pub is_conversion: bool,
+    pub reason: String,
+}
+
 /// Runs [`PUT`], and passes every other call to the real engine.
 struct Writer {
     host: Host,
-    row: (String, Bytes, Bytes),
+    rows: Vec<SandboxWrite>,
 }
 
 impl Applications for Writer {
@@ -40,8 +51,11 @@ impl Applications for Writer {
         if !matches!(call, Call::Apply { command: PUT, .. }) {
             return self.host.call(manifest, code, call, context);
         }
-        let (table, key, document) = &self.row;
-        Ok(match context.put(table, key, document) {
+        let written = self.rows.iter().try_for_each(|(table, key, document)| match document {
+            Some(document) => context.put(table, key, document),
+            None => context.delete(table, key),
+        });
+        Ok(match written {
             Ok(()) => CallOutcome::Done(Bytes::new()),
             Err(misuse) => CallOutcome::Trapped(Trap::Misuse(misuse)),
         })
@@ -74,7 +88,7 @@ impl Sandbox {
             state: State::open(Arc::new(MemoryBackend::default()), Default::default()),
             writer: Writer {
                 host: registry.host(),
-                row: Default::default(),
+                rows: Vec::new(),
             },
             converter: registry.host(),
             application: version.manifest.application.clone(),
@@ -235,12 +249,41 @@ impl Sandbox {
         self.finish_background_work()
     }
 
-    /// Writes a row as the active version. Returns the failure of the command, if any.
+    /// Makes an upgrade permanent, and converts the remaining rows.
     ///
     /// # Errors
     /// Fails if the state machine has stopped.
-    pub fn put(&mut self, table: &str, key: &Bytes, document: &Bytes) -> Result<Option<machine::Failure>, String> {
-        self.writer.row = (table.to_owned(), key.clone(), document.clone());
+    pub fn finalize(&mut self, change: ChangeId) -> Result<(), String> {
+        self.step(change, Step::Finalize)?;
+        self.finish_background_work()
+    }
+
+    /// Returns the warnings about shapes and steps that a dry run of the upgrade has.
+    #[must_use]
+    pub fn layout_warnings(&self, version: &Candidate) -> Vec<String> {
+        let plan = PlanApplication {
+            manifest: version.manifest.clone(),
+            code: version.code.clone(),
+            finalize: false,
+        };
+        let safeguards = Safeguards {
+            contract: Some(Box::new(version.contract.clone())),
+            ..Safeguards::default()
+        };
+        let checks = machine::change::preview(self.machine.catalog(), &plan, &safeguards).checks;
+        checks
+            .into_iter()
+            .filter(|it| it.name == "layouts")
+            .map(|it| it.what)
+            .collect()
+    }
+
+    /// Writes rows in one command of the active version.
+    ///
+    /// # Errors
+    /// Fails if the state machine has stopped.
+    pub fn write(&mut self, rows: &[SandboxWrite]) -> Result<Option<Rejection>, String> {
+        self.writer.rows = rows.to_vec();
         let request = Request {
             caller: None,
             request_key: None,
@@ -255,7 +298,14 @@ impl Sandbox {
         };
         match replies.pop().map(|it| it.outcome) {
             Some(Outcome::Applied(_)) => Ok(None),
-            Some(Outcome::Failed(failure)) => Ok(Some(failure)),
+            Some(Outcome::Failed(failure)) => Ok(Some(Rejection {
+                is_conversion: failure.code() == machine::FailureCode::MigrationFailed,
+                reason: failure.message(),
+            })),
+            Some(Outcome::Refused(reason)) => Ok(Some(Rejection {
+                is_conversion: false,
+                reason: String::from_utf8_lossy(&reason).into_owned(),
+            })),
             other => Err(format!("a write has the outcome {other:?}")),
         }
     }
@@ -295,11 +345,12 @@ impl Sandbox {
         }
     }
 
-    /// Counts, by JSON pointer, the values of an old table that finalizing the open upgrade would discard.
+    /// Counts, by JSON pointer, the values of an old table that finalizing the open upgrade would discard. Each count has
+    /// the key of the first row.
     ///
     /// # Errors
     /// Fails if the state machine has stopped.
-    pub fn discards(&mut self, table: &str) -> Result<BTreeMap<String, u64>, String> {
+    pub fn discards(&mut self, table: &str) -> Result<BTreeMap<String, (u64, Bytes)>, String> {
         let (mut counts, mut next) = (BTreeMap::new(), Some(Bytes::new()));
         while let Some(after) = next.take() {
             let request = remainders::Request::Dropped {
@@ -313,7 +364,7 @@ impl Sandbox {
             })? {
                 page.values
                     .into_iter()
-                    .for_each(|it| *counts.entry(it.pointer).or_default() += 1);
+                    .for_each(|it| counts.entry(it.pointer).or_insert((0, it.key)).0 += 1);
                 next = page.next;
             }
         }

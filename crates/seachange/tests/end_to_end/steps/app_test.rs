@@ -61,3 +61,81 @@ fn failing_exported_row_is_found() {
     assert_eq!(output.code, 1, "{output:?}");
     assert_mentions(&output.out, &["rows: 1)", "\"r17\""]);
 }
+
+/// Writes a version of `resources-2` whose tables have schemas, with further declarations.
+fn with_schemas(directory: &Path, version: u32, declarations: &str) -> std::path::PathBuf {
+    let directory = directory.join(version.to_string());
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::copy(
+        app("resources-2").join("resources.wasm"),
+        directory.join("resources.wasm"),
+    )
+    .unwrap();
+    let schema = |fields| format!("schema = {{ type = 'object', required = ['kind'], properties = {{ {fields} }} }}");
+    let (text, kind) = ("{ type = 'string' }", "kind = { enum = ['a', 'b', 'c'] }");
+    let manifest = format!(
+        "application = 'resources'\nversion = {version}\nmodule = 'resources.wasm'\n{declarations}
+        [[tables]]\nname = 'resources'\n{}
+        [[tables]]\nname = 'events'\n{}",
+        schema(format!("{kind}, legacy = {text}")),
+        schema(format!("{kind}, resource_id = {text}")),
+    );
+    std::fs::write(directory.join("manifest.toml"), manifest).unwrap();
+    directory
+}
+
+fn step(name: &str, grouping: &str, up: &str, down: &str) -> String {
+    let tables = format!("{{ resources = '{grouping}' }}");
+    format!(
+        "[[steps]]\nname = '{name}'\nfrom = {tables}\nto = {tables}\nup = '.rows[] | {up}'\ndown = '.rows[] | {down}'\n"
+    )
+}
+
+#[test]
+fn regrouped_rows_and_samples_are_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let drop = step("drop", "field:kind", "del(.document.legacy)", ".");
+    let [old, new] = [(1, ""), (2, &drop)].map(|(version, it)| with_schemas(directory.path(), version, it));
+    let output = test(directory.path(), [&old, &new], &["--cases", "16"]);
+    assert!(output.code == 0 && !output.err.contains("failed"), "{output:?}");
+    assert_mentions(&output.out, &["\"/legacy\"", "for example, row"]);
+}
+
+#[test]
+fn mistakes_fail_only_a_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let version = |number, declarations: &str| with_schemas(directory.path(), number, declarations);
+    let rekey = step(
+        "rekey",
+        "key",
+        r#".key |= new_key("resources"; .)"#,
+        r#".key |= old_key("resources"; .)"#,
+    );
+    let old = version(1, "[[tables]]\nname = 'settings'\nschema = { type = 'object' }");
+    for (number, declarations, code, expected) in [
+        (2, rekey.as_str(), 0, "resource_id"),
+        (3, "[[tables]]\nname = 'preferences'", 0, "settings"),
+        (4, "migrations = []\n[[tables]]\nname = 'preferences'", 1, "settings"),
+    ] {
+        let output = test(
+            directory.path(),
+            [&old, &version(number, declarations)],
+            &["--cases", "8"],
+        );
+        assert!(output.code == code && output.err.contains(expected), "{output:?}");
+    }
+}
+
+#[test]
+fn skipped_version_is_compared() {
+    let directory = tempfile::tempdir().unwrap();
+    let fill = step("fill", "key", r#".document.legacy = "x""#, ".");
+    let [old, skipped, new] =
+        [(1, ""), (2, &fill), (3, "")].map(|(version, it)| with_schemas(directory.path(), version, it));
+    let output = test(
+        directory.path(),
+        [&old, &new],
+        &["--cases", "4", "--from", skipped.to_str().unwrap()],
+    );
+    assert_mentions(&output.err, &["skipping a version"]);
+}

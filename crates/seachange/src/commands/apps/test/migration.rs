@@ -3,13 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use host::Registry;
-use machine::Grouping;
-use rand::RngExt;
-use serde_json::Value;
 
+use super::edits::Edits;
 use super::generate::Generator;
-use super::round_trip::{Failure, Passed, Rows, Versions, Write};
-use super::shrink::shrink;
+use super::round_trip::{Failure, Passed, Phase, Versions, Write};
+use super::shrink::{Test, shrink};
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use crate::commands::apps::package::Package;
@@ -23,9 +21,10 @@ const LINE_BYTES_MAX: usize = 2000;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Flags {
-    /// Test the migration from the built version in this directory: upgrade, revert and upgrade again
+    /// Test the migration from the built version in this directory: upgrade, revert and upgrade again. Repeat the flag to
+    /// compare the result with that of upgrading through the further versions
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path(), conflicts_with = "recording")]
-    pub from: Option<PathBuf>,
+    pub from: Vec<PathBuf>,
     /// Rows of the previous version, from `seachange migrate export` [default: generate them from the row schemas]
     #[arg(long, value_name = "FILE", requires = "from")]
     rows: Option<String>,
@@ -38,103 +37,97 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    pub fn run(&self, previous: &Path, directory: &Path) -> anyhow::Result<()> {
-        let [old, new] = [previous, directory].map(|it| Package::read(it, false)?.into_candidate());
+    pub fn run(&self, previous: &Path, skipped: &[PathBuf], directory: &Path) -> anyhow::Result<()> {
+        let [old, new] = [previous, directory].map(|it| Package::read(it, false));
+        let (old, new) = (old?, new?);
+        let has_history = new.manifest.migrations.is_some() || new.manifest.baseline.is_some();
         let versions = &Versions {
             registry: Registry::new(Vec::new()),
-            old: old?,
-            new: new?,
+            old: old.into_candidate()?,
+            new: new.into_candidate()?,
         };
-        let [old, new] = [&versions.old, &versions.new].map(|it| &it.manifest.application);
-        if old != new {
-            return Err(CliError::usage(
-                format!("{old} and {new} are different applications"),
-                "Name two versions of one application.",
-            )
-            .into());
+        let skipped = skipped.iter().map(|it| Package::read(it, false)?.into_candidate());
+        let (skipped, name) = (
+            skipped.collect::<Result<Vec<_>, _>>()?,
+            &versions.new.manifest.application,
+        );
+        if let Some(other) = skipped
+            .iter()
+            .chain([&versions.old])
+            .map(|it| &it.manifest.application)
+            .find(|it| *it != name)
+        {
+            let what = format!("{other} and {name} are different applications");
+            return Err(CliError::usage(what, "Name versions of one application.").into());
         }
-        let generator = &mut Generator::new(self.seed, self.cases);
-        let mut writes = match &self.rows {
-            Some(path) => exported_rows(versions, path)?,
-            None => self.old_rows(versions, generator),
+        let edits = &mut Edits {
+            versions,
+            generator: Generator::new(self.seed, self.cases),
+            cases: self.cases,
         };
-        if writes.is_empty() {
-            return Err(CliError::failed(
-                "the test has no rows",
-                "Give the tables row schemas, or name an export that has rows with --rows.",
-            )
-            .into());
+        let rows = self
+            .rows
+            .as_ref()
+            .map_or_else(|| Ok(edits.old_rows()), |path| exported_rows(versions, path))?;
+        if rows.is_empty() {
+            let remedy = "Give the tables row schemas, or name an export that has rows with --rows.";
+            return Err(CliError::failed("the test has no rows", remedy).into());
         }
+        let test: Test<'_> = &|writes| versions.run(writes).map(drop);
         let run = |writes: &[Write]| {
             versions
                 .run(writes)
-                .or_else(|failure| report_failure(versions, writes, failure))
+                .or_else(|it| report_failure(versions, test, writes, it))
         };
-        let (mut passed, count) = (run(&writes)?, writes.len());
-        writes.extend(self.new_writes(versions, &passed.converted, generator));
-        if writes.len() > count {
-            passed = run(&writes)?;
+        let mut passed = run(&rows)?;
+        let mut findings = versions.findings(&passed);
+        if !skipped.is_empty() {
+            let failed = |reason: String| {
+                CliError::failed(
+                    format!("the upgrade through each version failed: {}", shortened(&reason)),
+                    "",
+                )
+            };
+            findings
+                .mistakes
+                .extend(versions.skipping_difference(&skipped, &rows, &passed).map_err(failed)?);
         }
-        report(versions, &writes, &passed)
+        if let Some((first, others)) = findings.mistakes.split_first().filter(|_| has_history) {
+            others.iter().for_each(|it| warn(it));
+            return Err(CliError::failed(shortened(first), "")
+                .with_code("migration_failed")
+                .into());
+        }
+        (passed
+            .warnings
+            .iter()
+            .chain(&findings.mistakes)
+            .chain(&findings.warnings))
+        .for_each(|it| warn(it));
+        let updates = edits.updates(&passed.converted);
+        if !updates.is_empty() {
+            passed = run(&[&rows[..], &updates].concat())?;
+        }
+        let edited = test_retention(edits, &rows, &passed, has_history)?;
+        report(versions, &rows, updates.len() + edited, &passed)
     }
+}
 
-    fn old_rows(&self, versions: &Versions, generator: &mut Generator) -> Vec<Write> {
-        let mut writes = Vec::new();
-        for (table, schema) in &versions.old.contract.row_schemas {
-            let grouping = versions
-                .new
-                .contract
-                .steps
-                .iter()
-                .rev()
-                .find_map(|it| it.from.get(table));
-            for number in 1..=self.cases {
-                let key = match grouping {
-                    Some(Grouping::Prefix { separator }) => format!("{}{separator}{number}", generator.key()),
-                    _ => number.to_string(),
-                };
-                let write = |it: Value| Write {
-                    is_new: false,
-                    table: table.clone(),
-                    key: key.into(),
-                    document: it.to_string().into(),
-                };
-                writes.extend(generator.document(schema).map(write));
-            }
-        }
-        writes
+/// Tests both versions with updates, inserts, deletions and changes of parent. Returns the number of those writes.
+fn test_retention(edits: &mut Edits<'_>, rows: &[Write], passed: &Passed, is_strict: bool) -> anyhow::Result<usize> {
+    let versions = edits.versions;
+    let mut writes = [rows, &edits.mixture(Phase::New, &passed.converted)].concat();
+    // A failure occurs again below, where its input is reduced.
+    if let Ok((_, reverted)) = versions.acceptable(&writes) {
+        writes.extend(edits.mixture(Phase::Reverted, &reverted));
+        writes = versions.acceptable(&writes).map_or(writes, |(accepted, _)| accepted);
     }
-
-    /// Returns updates of converted rows. Each retains some fields, so that most references stay valid.
-    fn new_writes(&self, versions: &Versions, converted: &Rows, generator: &mut Generator) -> Vec<Write> {
-        let mut writes = Vec::new();
-        for (table, schema) in &versions.new.contract.row_schemas {
-            for ((_, key), stored) in converted
-                .iter()
-                .filter(|(name, _)| name.0 == *table)
-                .take(self.cases as usize)
-            {
-                let Some(generated) = generator.document(schema) else {
-                    continue;
-                };
-                let mut mixed = generated.clone();
-                if let (Value::Object(fields), Ok(Value::Object(stored))) = (&mut mixed, json::parse(stored)) {
-                    fields.extend(stored.into_iter().filter(|_| generator.rng.random_bool(0.5)));
-                }
-                let valid = [mixed, generated]
-                    .into_iter()
-                    .map(|it| it.to_string())
-                    .find(|it| schema.violation(it.as_bytes()).is_none());
-                writes.extend(valid.map(|it| Write {
-                    is_new: true,
-                    table: table.clone(),
-                    key: key.clone(),
-                    document: it.into(),
-                }));
-            }
-        }
-        writes
+    match versions.check_retention(&writes) {
+        Err(failure) if is_strict => report_failure(versions, &|it| versions.check_retention(it), &writes, failure)?,
+        Err(Failure { stage, reason }) => warn(&format!("{stage} failed: {reason}")),
+        Ok(()) => {}
     }
+    Ok(writes.iter().filter(|it| it.phase != Phase::Old).count())
 }
 
 fn exported_rows(versions: &Versions, path: &str) -> anyhow::Result<Vec<Write>> {
@@ -164,10 +157,10 @@ fn exported_rows(versions: &Versions, path: &str) -> anyhow::Result<Vec<Write>> 
             .into());
         }
         writes.push(Write {
-            is_new: false,
+            phase: Phase::Old,
             table,
             key: row.key,
-            document,
+            document: Some(document),
         });
     }
     lines.warnings().iter().for_each(|it| warn(it));
@@ -182,21 +175,22 @@ fn warn(text: &str) {
     output::progress(format!("warning: {}", shortened(text)));
 }
 
-fn report_failure(versions: &Versions, writes: &[Write], failure: Failure) -> anyhow::Result<Passed> {
-    let (writes, Failure { stage, reason }) = shrink(versions, writes.to_vec(), failure);
+fn report_failure<T>(versions: &Versions, test: Test<'_>, writes: &[Write], failure: Failure) -> anyhow::Result<T> {
+    let (mut writes, Failure { stage, reason }) = shrink(versions, test, writes.to_vec(), failure);
+    writes.sort_by_key(|it| it.phase as u8);
     if !writes.is_empty() {
         output::line(format!("smallest failing input (rows: {}):", writes.len()))?;
     }
     for write in writes.iter().take(LINES_SHOWN_MAX) {
-        let version = if write.is_new { &versions.new } else { &versions.old }
-            .manifest
-            .version;
-        let [key, document] = [&write.key, &write.document].map(|it| String::from_utf8_lossy(it));
-        output::line(format!(
-            "  version {version} writes {} {key:?}: {}",
-            write.table,
-            shortened(&document)
-        ))?;
+        let (version, table) = (versions.writer(write.phase).manifest.version, &write.table);
+        let key = String::from_utf8_lossy(&write.key);
+        output::line(match &write.document {
+            Some(document) => format!(
+                "  version {version} writes {table} {key:?}: {}",
+                shortened(&String::from_utf8_lossy(document))
+            ),
+            None => format!("  version {version} deletes {table} {key:?}"),
+        })?;
     }
     let remedy = if writes.is_empty() {
         ""
@@ -210,7 +204,7 @@ fn report_failure(versions: &Versions, writes: &[Write], failure: Failure) -> an
     )
 }
 
-fn report(versions: &Versions, writes: &[Write], passed: &Passed) -> anyhow::Result<()> {
+fn report(versions: &Versions, writes: &[Write], edits: usize, passed: &Passed) -> anyhow::Result<()> {
     for table in versions
         .old
         .manifest
@@ -226,7 +220,7 @@ fn report(versions: &Versions, writes: &[Write], passed: &Passed) -> anyhow::Res
             passed.skipped.len()
         ));
     }
-    for ((table, pointer), count) in passed.discards.iter().take(LINES_SHOWN_MAX) {
+    for ((table, pointer), (count, key)) in passed.discards.iter().take(LINES_SHOWN_MAX) {
         let what = if pointer.is_empty() {
             "whole rows".to_owned()
         } else {
@@ -235,6 +229,10 @@ fn report(versions: &Versions, writes: &[Write], passed: &Passed) -> anyhow::Res
         output::line(shortened(&format!(
             "finalizing would discard {what} in table {table}: {count}"
         )))?;
+        if let Some(document) = passed.original.get(&(table.clone(), key.clone())) {
+            let [key, document] = [key, document].map(|it| String::from_utf8_lossy(it));
+            output::line(format!("  for example, row {key:?}: {}", shortened(&document)))?;
+        }
     }
     if passed.discards.len() > LINES_SHOWN_MAX {
         output::line(format!(
@@ -242,9 +240,9 @@ fn report(versions: &Versions, writes: &[Write], passed: &Passed) -> anyhow::Res
             passed.discards.len() - LINES_SHOWN_MAX
         ))?;
     }
-    let [old, new] = [false, true].map(|is_new| writes.iter().filter(|it| it.is_new == is_new).count());
+    let rows = writes.len();
     let [from, to] = [&versions.old, &versions.new].map(|it| it.manifest.version);
     output::line(format!(
-        "the migration from version {from} to {to} passed upgrade, revert and upgrade (rows: {old}, generated updates: {new})"
+        "the migration from version {from} to {to} passed upgrade, revert and upgrade (rows: {rows}, generated writes: {edits})"
     ))
 }

@@ -1,8 +1,11 @@
 //! `seachange app test`: runs an application's unit tests, tests its migration, or runs it against a recording of another
 //! version's results.
 
+mod edits;
 mod generate;
 mod migration;
+mod mistakes;
+mod retention;
 mod round_trip;
 mod shrink;
 
@@ -55,8 +58,8 @@ impl TestArguments {
         if let Some(recording) = &self.recording {
             return self.compare(recording, environment);
         }
-        if let Some(previous) = &self.migration.from {
-            return self.migration.run(previous, &self.directory);
+        if let Some((previous, skipped)) = self.migration.from.split_first() {
+            return self.migration.run(previous, skipped, &self.directory);
         }
         Language::of(&self.directory)?.test(&self.directory)?;
         output::line("the unit tests passed")

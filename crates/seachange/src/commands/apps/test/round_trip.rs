@@ -4,16 +4,30 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use host::Registry;
-use machine::{FailureCode, RowSchema};
-use node::replay::{Candidate, Sandbox};
+use machine::{RowSchema, TableStep};
+use node::replay::{Candidate, Sandbox, SandboxWrite};
 
-/// A row that one of the two versions writes.
+/// The time of a write, which determines its version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Old,
+    New,
+    Reverted,
+}
+
+/// A row that one of the two versions writes or deletes.
 #[derive(Clone)]
 pub(super) struct Write {
-    pub is_new: bool,
+    pub phase: Phase,
     pub table: String,
     pub key: Bytes,
-    pub document: Bytes,
+    pub document: Option<Bytes>,
+}
+
+impl Write {
+    pub fn row(&self) -> SandboxWrite {
+        (self.table.clone(), self.key.clone(), self.document.clone())
+    }
 }
 
 pub(super) type Rows = BTreeMap<(String, Bytes), Bytes>;
@@ -26,10 +40,13 @@ pub(super) struct Failure {
 
 #[derive(Default)]
 pub(super) struct Passed {
+    pub original: Rows,
+    /// The warnings of the upgrade's dry run about the layouts.
+    pub warnings: Vec<String>,
     /// The rows after the first upgrade.
     pub converted: Rows,
-    /// The number of values that finalizing discards, by table and JSON pointer.
-    pub discards: BTreeMap<(String, String), u64>,
+    /// The number of values that finalizing discards, and the key of the first, by table and JSON pointer.
+    pub discards: BTreeMap<(String, String), (u64, Bytes)>,
     /// The failures of the writes that were skipped, because an application would not make them.
     pub skipped: Vec<String>,
 }
@@ -40,16 +57,16 @@ pub(super) struct Versions {
     pub new: Candidate,
 }
 
-fn during<T>(stage: &'static str, result: Result<T, String>) -> Result<T, Failure> {
+pub(super) fn during<T>(stage: &'static str, result: Result<T, String>) -> Result<T, Failure> {
     result.map_err(|reason| Failure { stage, reason })
 }
 
-fn describe((table, key): &(String, Bytes)) -> String {
+pub(super) fn describe((table, key): &(String, Bytes)) -> String {
     format!("row {:?} of table {table}", String::from_utf8_lossy(key))
 }
 
 /// Reads every table of the active version, and validates the rows against its schemas.
-fn read(sandbox: &mut Sandbox, version: &Candidate) -> Result<Rows, String> {
+pub(super) fn read(sandbox: &mut Sandbox, version: &Candidate) -> Result<Rows, String> {
     let mut rows = Rows::new();
     for table in version.manifest.tables.iter().map(|it| &it.name) {
         for (key, document) in sandbox.rows(table)? {
@@ -72,37 +89,56 @@ fn read(sandbox: &mut Sandbox, version: &Candidate) -> Result<Rows, String> {
     Ok(rows)
 }
 
-fn expect(sandbox: &mut Sandbox, version: &Candidate, expected: &Rows) -> Result<(), String> {
-    let actual = read(sandbox, version)?;
+/// Describes the first row in which `actual` differs.
+pub(super) fn difference(expected: &Rows, actual: &Rows) -> Option<String> {
     let parsed = |rows: &Rows, name| rows.get(name).map(|it: &Bytes| json::parse(it).map_err(|_| it.clone()));
-    let Some(name) = expected
-        .keys()
-        .chain(actual.keys())
-        .find(|name| parsed(expected, *name) != parsed(&actual, *name))
-    else {
-        return Ok(());
-    };
+    let name = (expected.keys().chain(actual.keys())).find(|name| parsed(expected, *name) != parsed(actual, *name))?;
     let [expected, actual] =
-        [expected, &actual].map(|rows| String::from_utf8_lossy(rows.get(name).map_or(b"absent", |it| &it[..])));
-    Err(format!("{} was {expected}, and is now {actual}", describe(name)))
+        [expected, actual].map(|rows| String::from_utf8_lossy(rows.get(name).map_or(b"absent", |it| &it[..])));
+    Some(format!("{} was {expected}, and is now {actual}", describe(name)))
+}
+
+fn expect(sandbox: &mut Sandbox, version: &Candidate, expected: &Rows) -> Result<(), String> {
+    difference(expected, &read(sandbox, version)?).map_or(Ok(()), Err)
 }
 
 impl Versions {
+    pub fn writer(&self, phase: Phase) -> &Candidate {
+        if phase == Phase::New { &self.new } else { &self.old }
+    }
+
     pub fn schema_of(&self, write: &Write) -> Option<&RowSchema> {
-        if write.is_new { &self.new } else { &self.old }
-            .contract
-            .row_schemas
-            .get(&write.table)
+        self.writer(write.phase).contract.row_schemas.get(&write.table)
+    }
+
+    /// Returns the steps that the upgrade runs.
+    pub fn due_steps(&self) -> impl Iterator<Item = &TableStep> {
+        let (old, new) = (&self.old.contract, &self.new.contract);
+        let missing = machine::change::pending_migrations(&old.history, &new.history).unwrap_or_default();
+        new.steps.iter().filter(move |step| {
+            let is_missing = missing
+                .iter()
+                .flat_map(|it| &it.groups)
+                .any(|it| it.step.name == step.name);
+            is_missing || new.history.is_empty() && old.steps.iter().all(|it| it.name != step.name)
+        })
+    }
+
+    /// Removes the rows that a second upgrade computes again, because the generated writes do not maintain their aggregates.
+    fn without_aggregates(&self, mut rows: Rows) -> Rows {
+        let conversions = self.new.contract.history.migrations.iter().flat_map(|it| &it.groups);
+        for conversion in conversions.filter(|it| !it.aggregates.is_empty()) {
+            if self.due_steps().any(|it| it.name == conversion.step.name) {
+                rows.retain(|(table, _), _| !conversion.step.to.contains_key(table));
+            }
+        }
+        rows
     }
 
     /// Returns whether a table's rows must agree with other rows or with their keys, which a generated row does not.
     fn has_references(&self, table: &str) -> bool {
-        let contract = &self.new.contract;
-        contract
-            .steps
-            .iter()
-            .any(|it| !self.old.contract.steps.contains(it) && it.table_names().any(|name| name == table))
-            || contract.moves.iter().any(|it| it.to == table && it.back.key.is_some())
+        self.due_steps().any(|it| it.table_names().any(|name| name == table))
+            || (self.new.contract.moves.iter()).any(|it| it.to == table && it.back.key.is_some())
     }
 
     fn write<'w>(
@@ -112,13 +148,12 @@ impl Versions {
         passed: &mut Passed,
     ) -> Result<(), String> {
         for write in writes {
-            let Some(failure) = sandbox.put(&write.table, &write.key, &write.document)? else {
-                continue;
-            };
-            if failure.code() == FailureCode::MigrationFailed && !self.has_references(&write.table) {
-                return Err(failure.message());
+            match sandbox.write(&[write.row()])? {
+                Some(rejection) if rejection.is_conversion && !self.has_references(&write.table) => {
+                    return Err(rejection.reason);
+                }
+                rejection => passed.skipped.extend(rejection.map(|it| it.reason)),
             }
-            passed.skipped.push(failure.message());
         }
         Ok(())
     }
@@ -126,8 +161,9 @@ impl Versions {
     pub fn run(&self, writes: &[Write]) -> Result<Passed, Failure> {
         let (old, new, mut passed) = (&self.old, &self.new, Passed::default());
         let sandbox = &mut during("the installation", Sandbox::new(&self.registry, old))?;
-        let loaded = self.write(sandbox, writes.iter().filter(|it| !it.is_new), &mut passed);
+        let loaded = self.write(sandbox, writes.iter().filter(|it| it.phase == Phase::Old), &mut passed);
         let original = during("loading the rows", loaded.and_then(|()| read(sandbox, old)))?;
+        passed.warnings = sandbox.layout_warnings(new);
         let change = during("the upgrade", sandbox.upgrade(new))?;
         passed.converted = during("reading the converted rows", read(sandbox, new))?;
         for table in old.manifest.tables.iter().map(|it| &it.name) {
@@ -139,10 +175,11 @@ impl Versions {
             );
         }
         for ((table, key), document) in &passed.converted {
-            let result = sandbox
-                .put(table, key, document)
-                .and_then(|failure| failure.map_or(Ok(()), |it| Err(it.message())));
-            during("writing a converted row", result)?;
+            let result = sandbox.write(&[(table.clone(), key.clone(), Some(document.clone()))]);
+            during(
+                "writing a converted row",
+                result.and_then(|it| it.map_or(Ok(()), |it| Err(it.reason))),
+            )?;
         }
         during(
             "the revert",
@@ -150,18 +187,21 @@ impl Versions {
         )?;
         let change = during("the second upgrade", sandbox.upgrade(new))?;
         during("the second upgrade", expect(sandbox, new, &passed.converted))?;
-        if writes.iter().any(|it| it.is_new) {
-            let written = self.write(sandbox, writes.iter().filter(|it| it.is_new), &mut passed);
+        if writes.iter().any(|it| it.phase == Phase::New) {
+            let written = self.write(sandbox, writes.iter().filter(|it| it.phase == Phase::New), &mut passed);
             let written = during("a write of the new version", written.and_then(|()| read(sandbox, new)))?;
             during(
                 "the revert of new writes",
                 sandbox.revert(change).and_then(|()| read(sandbox, old)),
             )?;
-            during(
+            let restored = during(
                 "restoring the new writes",
-                sandbox.upgrade(new).and_then(|_| expect(sandbox, new, &written)),
+                sandbox.upgrade(new).and_then(|_| read(sandbox, new)),
             )?;
+            let lost = difference(&self.without_aggregates(written), &self.without_aggregates(restored));
+            during("restoring the new writes", lost.map_or(Ok(()), Err))?;
         }
+        passed.original = original;
         Ok(passed)
     }
 }

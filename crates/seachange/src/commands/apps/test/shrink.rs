@@ -7,17 +7,26 @@ use super::round_trip::{Failure, Versions, Write};
 /// The number of runs after which the smallest input so far is reported.
 const RUNS_MAX: usize = 400;
 
+pub(super) type Test<'t> = &'t dyn Fn(&[Write]) -> Result<(), Failure>;
+
 struct Shrinker<'v> {
     versions: &'v Versions,
+    test: Test<'v>,
     writes: Vec<Write>,
     failure: Failure,
     runs: usize,
 }
 
 /// Returns the smallest input found that fails at the same stage, and its failure.
-pub(super) fn shrink(versions: &Versions, writes: Vec<Write>, failure: Failure) -> (Vec<Write>, Failure) {
+pub(super) fn shrink(
+    versions: &Versions,
+    test: Test<'_>,
+    writes: Vec<Write>,
+    failure: Failure,
+) -> (Vec<Write>, Failure) {
     let mut shrinker = Shrinker {
         versions,
+        test,
         writes,
         failure,
         runs: 0,
@@ -32,19 +41,19 @@ pub(super) fn shrink(versions: &Versions, writes: Vec<Write>, failure: Failure) 
 impl Shrinker<'_> {
     fn adopt_if_failing(&mut self, writes: Vec<Write>) -> bool {
         self.runs += 1;
-        match self.versions.run(&writes) {
+        match (self.test)(&writes) {
             Err(failure) if failure.stage == self.failure.stage => {
                 (self.writes, self.failure) = (writes, failure);
                 true
             }
-            Ok(_) | Err(_) => false,
+            Ok(()) | Err(_) => false,
         }
     }
 
     /// Removes large rows first, so that the smallest failing row remains.
     fn remove_rows(&mut self) {
         let mut sorted = self.writes.clone();
-        sorted.sort_by_key(|it| std::cmp::Reverse(it.document.len()));
+        sorted.sort_by_key(|it| std::cmp::Reverse(it.document.as_ref().map(|it| it.len())));
         self.adopt_if_failing(sorted);
         let mut size = self.writes.len();
         while size > 0 {
@@ -61,14 +70,15 @@ impl Shrinker<'_> {
     /// Without a schema, a document stays as it is, because a smaller one could fail merely by being invalid.
     fn simplify_row(&mut self, position: usize) -> bool {
         let write = &self.writes[position];
-        let Some((schema, document)) = self.versions.schema_of(write).zip(json::parse(&write.document).ok()) else {
+        let document = write.document.as_ref().and_then(|it| json::parse(it).ok());
+        let Some((schema, document)) = self.versions.schema_of(write).zip(document) else {
             return false;
         };
         let documents = simpler(&document).take(RUNS_MAX).map(|it| it.to_string());
         let documents = documents.filter(|it| schema.violation(it.as_bytes()).is_none());
         documents.take(RUNS_MAX.saturating_sub(self.runs)).any(|document| {
             let mut writes = self.writes.clone();
-            writes[position].document = document.into();
+            writes[position].document = Some(document.into());
             self.adopt_if_failing(writes)
         })
     }
