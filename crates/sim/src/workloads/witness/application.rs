@@ -1,6 +1,6 @@
 //! The witness application. Each `write` leaves two rows, an index entry, an event, a timer and a call with its id.
 //!
-//! Version 2 drops a field with a new shape or a step, version 3 moves a table, and version 4 adds an index.
+//! Version 2 drops a field with a new shape, a step or a migration, version 3 moves a table, and version 4 adds an index.
 
 use client::wire::AppManifest;
 use host::NativeApplication;
@@ -23,7 +23,16 @@ pub(super) enum Engine {
     #[default]
     Shape,
     Step,
+    /// A history whose first migration converts single rows.
+    Rows,
+    /// A history whose first migration groups the orders by their visits, so that each visit regroups one. It also counts
+    /// each order's lines.
+    Groups,
 }
+
+const DROP: &str = "20270101000000_drop";
+/// The number of orders whose lines are counted. The lookups of one group are limited.
+const COUNTED_ORDERS: Id = 64;
 
 /// The identity of a command.
 pub(super) type Id = u64;
@@ -55,6 +64,9 @@ pub(super) struct Order {
     pub visits: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
+    /// The number of the order's lines, if a migration has counted them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lines: Option<u64>,
 }
 
 /// The effects of one command, except its event.
@@ -85,25 +97,17 @@ pub(in crate::workloads) fn versions() -> impl Iterator<Item = NativeApplication
 }
 
 pub(super) fn manifest(version: u32, engine: Engine) -> anyhow::Result<AppManifest> {
-    let (shape, steps) = match engine {
-        _ if version == 1 => ("", ""),
-        Engine::Shape => (", shape = 2, converts = [1]", ""),
-        Engine::Step => (
-            "",
-            "steps = [{ name = 'drop', from = { orders = 'key' }, to = { orders = 'key' } }]",
-        ),
+    let shape = if version > 1 && matches!(engine, Engine::Shape) {
+        ", shape = 2, converts = [1]"
+    } else {
+        ""
     };
     let index = if version == 4 {
         ", indexes = [{ name = 'number', fields = ['number'] }]"
     } else {
         ""
     };
-    let moves = if version >= 3 {
-        "moves = [{ from = 'lines', to = 'items', since = 3 }]"
-    } else {
-        ""
-    };
-    let lines = Witness { version }.lines();
+    let (lines, conversions) = (Witness { version }.lines(), conversions(version, engine));
     Ok(AppManifest::from_toml(&format!(
         "application = '{APPLICATION}'
         version = {version}
@@ -119,9 +123,30 @@ pub(super) fn manifest(version: u32, engine: Engine) -> anyhow::Result<AppManife
             {{ name = '{lines}', indexes = [{{ name = 'id', fields = ['id'] }}] }},
             {{ name = 'counts' }}, {{ name = 'imported' }},
         ]
-        {steps}
-        {moves}"
+        {conversions}"
     ))?)
+}
+
+/// Returns the declarations of a version's steps, moves and migrations.
+fn conversions(version: u32, engine: Engine) -> String {
+    let drop = match engine {
+        Engine::Shape => String::new(),
+        Engine::Step => "steps = [{ name = 'drop', from = { orders = 'key' }, to = { orders = 'key' } }]".to_owned(),
+        Engine::Rows => format!("[[migrations]]\nname = '{DROP}'\nrows = ['orders']"),
+        Engine::Groups => format!(
+            "[[migrations]]
+            name = '{DROP}'
+            [[migrations.groups]]
+            from = {{ orders = 'field:visits' }}
+            to = {{ orders = 'field:visits' }}
+            aggregates.lines = {{ function = 'count', table = 'lines', by = ['id'] }}"
+        ),
+    };
+    let rename = match engine {
+        Engine::Shape | Engine::Step => "moves = [{ from = 'lines', to = 'items', since = 3 }]",
+        Engine::Rows | Engine::Groups => "[[migrations]]\nname = '20270102000000_items'\nrenames = { lines = 'items' }",
+    };
+    [drop.as_str(), rename][..version.min(3) as usize - 1].join("\n")
 }
 
 struct Witness {
@@ -142,6 +167,7 @@ impl Witness {
             origin: self.version,
             visits: 0,
             status: (self.version == 1).then(|| STATUS.to_owned()),
+            lines: None,
         };
         context.table("orders").put(&key, &order)?;
         context.table(self.lines()).put(&key, &json!({"id": id}))?;
@@ -187,6 +213,24 @@ fn replace_status(group: &mut Group<'_>, status: Option<&str>) -> Result<(), Ref
     }
 }
 
+fn count_lines(group: &mut Group<'_>) -> Result<(), Refusal> {
+    for (key, order) in group.rows::<Order>("orders")? {
+        let is_counted = key.parse::<Id>().is_ok_and(|id| id < COUNTED_ORDERS);
+        let lines = is_counted.then(|| group.lookup("/aggregate/lines", &format!("[{key}]")));
+        let (status, lines) = (None, lines.transpose()?.flatten());
+        group.put("orders", &key, &Order { status, lines, ..order })?;
+    }
+    Ok(())
+}
+
+fn remove_counts(group: &mut Group<'_>) -> Result<(), Refusal> {
+    for (key, order) in group.rows::<Order>("orders")? {
+        let (status, lines) = (Some(DEFAULT_STATUS.to_owned()), None);
+        group.put("orders", &key, &Order { status, lines, ..order })?;
+    }
+    Ok(())
+}
+
 impl sdk::Application for Witness {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         match command.name {
@@ -213,6 +257,17 @@ impl sdk::Application for Witness {
         match query.name {
             "drop/up" => return Group::convert(context, query, |group| replace_status(group, None)),
             "drop/down" => return Group::convert(context, query, |group| replace_status(group, Some(DEFAULT_STATUS))),
+            name if name.starts_with(DROP) => {
+                return Group::convert(
+                    context,
+                    query,
+                    if name.ends_with("/up") {
+                        count_lines
+                    } else {
+                        remove_counts
+                    },
+                );
+            }
             _ => {}
         }
         let effects = (0..query.json::<Id>()?).map(|id| self.effects(context, id));
@@ -223,7 +278,7 @@ impl sdk::Application for Witness {
     }
 
     fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
-        let status = (row.to == 1).then(|| DEFAULT_STATUS.to_owned());
+        let status = (row.to < row.from).then(|| DEFAULT_STATUS.to_owned());
         sdk::to_json(&Order { status, ..row.json()? })
     }
 }

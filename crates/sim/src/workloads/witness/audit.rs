@@ -80,7 +80,8 @@ impl Model {
         if runs > 1 {
             return ensure(self.excuses(Loss::Replies, id), APPLIED, observed);
         }
-        let has_rows = u64::from(effects.has_line) == runs && effects.index_entries as u64 == runs;
+        let counted = effects.order.as_ref().and_then(|it| it.lines).unwrap_or(runs);
+        let has_rows = [effects.has_line.into(), effects.index_entries as u64, counted] == [runs; 3];
         ensure(has_rows || self.excuses(Loss::Rows, id), WHOLE, observed)?;
         let has_timer = u64::from(effects.has_timer) + effects.rings == runs;
         ensure(has_timer || self.excuses(Loss::Timers, id), WHOLE, observed)?;

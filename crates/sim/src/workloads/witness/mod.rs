@@ -14,6 +14,7 @@ use std::path::Path;
 
 use environment::Environment;
 use futures::future::{try_join, try_join4};
+use machine::Feature;
 use parking_lot::Mutex;
 use server::samples::receiver::{self, Request};
 
@@ -57,10 +58,11 @@ pub fn endpoints(environment: &Environment) -> node::calls::Endpoints {
 }
 
 pub(super) async fn run(context: &Context, topics: Topics) -> Result<(), Finding> {
+    let clusters = Clusters::new(context, topics != Topics::None)?;
     let witness = Witness {
         context,
-        clusters: Clusters::new(context, topics != Topics::None)?,
-        engine: context.pick(&[Engine::Shape, Engine::Shape, Engine::Step]),
+        engine: choose_engine(context, &clusters).await,
+        clusters,
         model: Mutex::default(),
     };
     listen(&context.environment).await?;
@@ -79,6 +81,19 @@ pub(super) async fn run(context: &Context, topics: Topics) -> Result<(), Finding
     };
     try_join4(clients, witness.operate(), witness.audit_repeatedly(), topics).await?;
     witness.conclude().await
+}
+
+async fn choose_engine(context: &Context, clusters: &Clusters<'_>) -> Engine {
+    let engine = context.pick(&[Engine::Shape, Engine::Shape, Engine::Step]);
+    if matches!(engine, Engine::Shape) {
+        return engine;
+    }
+    for side in &clusters.sides {
+        if context.retry(|| side.level()).await.level < Feature::MigrationHistory.level().0 {
+            return engine;
+        }
+    }
+    context.pick(&[Engine::Step, Engine::Rows, Engine::Groups, Engine::Groups])
 }
 
 async fn listen(environment: &Environment) -> Result<(), Finding> {
