@@ -1,6 +1,6 @@
 //! Applies the new version's writes to the old rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
@@ -8,9 +8,9 @@ use super::forward::describe_group;
 use super::lookups::Lookups;
 use super::regrouping::Arrival;
 use super::{StepError, Steps, outcome};
-use crate::command::step_changes::{self, Changes, Previous, Run};
+use crate::command::step_changes::{self, Changes, Run};
 use crate::tables::model::remainders::patch::{Item, difference};
-use crate::tables::model::steps::ledger::{GroupKey, Kind, Link, watch};
+use crate::tables::model::steps::ledger::{GroupKey, Link, watch};
 use crate::tables::model::steps::messages::{check_size, group_of, is_limit};
 use crate::tables::model::steps::remainder::{StepRemainder, document};
 use crate::tables::model::steps::spec::Layout;
@@ -108,13 +108,14 @@ impl<'a> Steps<'_, 'a> {
             .extend(shared.clone());
         let (mut updates, mut arrivals) = (Vec::new(), self.begin_regrouping(run, Layout::New, &groups, changes)?);
         for (id, changed) in &groups {
+            let had_own_key = self.has_own_key(run, id)?;
             let old_id = self.unlink(run, id, &mut shared)?;
-            updates.push(in_group(
-                self.tables.catalog,
-                run,
-                id,
-                self.merge_back(run, id, old_id.as_ref(), changes, changed),
-            )?);
+            let merged = self.merge_back(run, id, old_id.as_ref(), changes, changed);
+            let update = in_group(self.tables.catalog, run, id, merged)?;
+            if had_own_key && update.new.is_empty() {
+                self.end_own_key(run, id)?;
+            }
+            updates.push(update);
             if self.step_work().cost > COST_MAX {
                 return Err(limit_failure(
                     self.tables.catalog,
@@ -185,10 +186,14 @@ impl<'a> Steps<'_, 'a> {
     /// Returns the new ids of the groups for which a lookup of `down` now has another result.
     fn dependent_groups(&mut self, run: Run<'a>, changes: &Changes) -> Result<Vec<Bytes>, Misuse> {
         let (ledger, max) = (run.ledger()?, limits::STEP_DEPENDENTS_MAX);
-        let keys = changes.get(&(ledger, Shape(0))).into_iter().flat_map(BTreeMap::keys);
-        let mut rows: Vec<_> = keys
-            .map(|key| (watch(Layout::Old, ledger, key), "a changed key".to_owned()))
-            .collect();
+        let mut rows = Vec::new();
+        for (key, previous) in changes.get(&(ledger, Shape(0))).into_iter().flatten() {
+            let row = watch(Layout::Old, ledger, key);
+            // References to a deleted row do not prevent its deletion.
+            if !previous.has_ended || self.watchers(run, row, &[], max + 1)?.len() <= max {
+                rows.push((row, "a changed key".to_owned()));
+            }
+        }
         for name in self.changed_lookups(run, Layout::New, changes)? {
             rows.push((
                 watch(Layout::New, run.table(Layout::New, &name.0)?.0, &name.1),
@@ -352,25 +357,6 @@ impl<'a> Steps<'_, 'a> {
             )),
             None => Ok(()),
         }
-    }
-
-    /// Records the old id of a new group. If it has changed, the next round updates the references to it.
-    fn set_old_key(&mut self, run: Run<'a>, new_id: &Bytes, old_id: &Bytes) -> Result<(), Misuse> {
-        let key = Kind::OldKey.key(run.number, &[new_id]);
-        let recorded: Option<Bytes> = self.ledger_get(run, &key)?;
-        if recorded.as_ref().unwrap_or(new_id) != old_id {
-            self.ledger_put(run, &key, Some(old_id))?;
-            let value = recorded.map(|document| Value {
-                document,
-                expires: None,
-            });
-            let changes = self.step_changes.rows_of((run.ledger()?, Shape(0)));
-            changes.entry(key.into()).or_insert(Previous {
-                value,
-                has_ended: false,
-            });
-        }
-        Ok(())
     }
 
     /// Returns the values of an old row that finalizing would discard. `converted` caches the last result of `down`.

@@ -7,6 +7,7 @@ mod capture;
 mod conflicts;
 mod forward;
 mod groups;
+mod keys;
 mod ledger;
 mod lookups;
 mod payloads;
@@ -54,7 +55,7 @@ struct StepWork {
     cost: usize,
     /// The statuses to copy to the catalog.
     statuses: BTreeMap<TableId, StepStatus>,
-    /// The rows of the other layout whose retained values follow them to another group.
+    /// The rows of the other layout whose retained values are not displaced, because they follow their row.
     followed: BTreeSet<Name>,
     /// The timers and calls that the command has set, and that have no stamp yet.
     carriers: BTreeSet<(Carrier, Bytes)>,

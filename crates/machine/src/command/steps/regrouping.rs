@@ -76,6 +76,17 @@ impl<'a> Steps<'_, 'a> {
         }
         let mut moves = moves_by_name(run, layout, &converted, changes);
         self.add_renamed_moves(run, layout, &converted, changes, &mut moves)?;
+        for group in converted.values() {
+            // A group displaces the values of all rows that it loses if one has moved. Those of a deleted row must end.
+            let deleted = group
+                .written
+                .before
+                .keys()
+                .filter(|it| has_ended(run, layout, changes, it));
+            self.step_work()
+                .followed
+                .extend(deleted.filter(|it| group.before.contains_key(*it)).cloned());
+        }
         let mut arrivals = Vec::new();
         for [(from, left), (to, arrived)] in moves {
             if let Some((own, arrival)) = arrival(run, layout, (&converted[from], &left), (&converted[to], arrived), to)
@@ -259,8 +270,8 @@ fn moved_rows<'g>(run: Run<'_>, layout: Layout, group: &'g Transition, changes: 
     left.filter(|it| !has_ended(run, layout, changes, it)).collect()
 }
 
-/// Returns the converted rows that leave one group and arrive in another under the same name. The values of a deleted row
-/// end with it, so a group that has lost rows in that way passes on only the rows that have the key of a moved one.
+/// Returns the converted rows that leave one group and arrive in another under the same name. A row that is deleted and
+/// created again is a new row, so its group passes on only the rows that have the key of a moved one.
 fn moves_by_name<'g>(
     run: Run<'_>,
     layout: Layout,
@@ -272,20 +283,21 @@ fn moves_by_name<'g>(
         names.map(move |name| (name, *id))
     });
     let (arrived, mut moves) = (BTreeMap::from_iter(arrived), Vec::new());
+    let written = BTreeSet::from_iter(converted.values().flat_map(|it| it.written.after.keys()));
     for (&from, group) in converted {
-        let has_deletions = group
+        let mut ended = group
             .written
             .before
             .keys()
-            .any(|it| has_ended(run, layout, changes, it));
+            .filter(|it| has_ended(run, layout, changes, it));
+        let has_recreations = ended.any(|name| written.contains(name));
         let moved = BTreeSet::from_iter(
             moved_rows(run, layout, &group.written, changes)
                 .into_iter()
                 .map(|it| &it.1),
         );
         let left = group.before.keys().filter(|it| !group.after.contains_key(*it));
-        let left =
-            left.filter(|it| (!has_deletions || moved.contains(&it.1)) && !run.spec().is_shared(layout.other(), &it.0));
+        let left = left.filter(|it| (!has_recreations || moved.contains(&it.1)) && run.is_indexed(layout.other(), it));
         moves.extend(left.filter_map(|name| Some([(from, name.clone()), (*arrived.get(name)?, name.clone())])));
     }
     moves.sort_by_key(|[_, (to, _)]| *to);

@@ -5,6 +5,7 @@ mod cluster_revert;
 mod clusters;
 mod cutover;
 mod discards;
+mod history;
 mod imported_rows;
 mod layouts;
 mod moved_schemas;
@@ -61,6 +62,25 @@ impl Applications for Scripted {
         assert!(self.available.contains(&manifest.version), "the version is retired");
         let output = match call {
             Call::Apply { .. } if self.broken == Some(manifest.version) => None,
+            // The result of a call.
+            Call::Apply {
+                command: "trap",
+                payload,
+                ..
+            } => {
+                let stored = context.put("log", b"call", parse(payload)["context"].to_string().as_bytes());
+                stored.ok().map(|()| Value::Null)
+            }
+            Call::Query { payload, .. } if payload.windows(12).any(|it| it == b"is_oversized") => {
+                let failure = crate::Failure::new(crate::FailureCode::TooLarge, "");
+                return Ok(CallOutcome::Trapped(Trap::Misuse(Misuse::Failed(failure))));
+            }
+            Call::Query { query, payload } if query.starts_with("20") => {
+                history::functions::run(query, &parse(payload), context)
+            }
+            Call::Migrate { table, document, .. } if table.contains('/') => {
+                Some(history::functions::migrate(table, &parse(document)))
+            }
             Call::Apply { payload, .. } => {
                 for (table, key, document) in serde_json::from_slice::<Vec<(String, String, Value)>>(payload).unwrap() {
                     let written = match document {
@@ -127,6 +147,7 @@ struct Layout {
     replace: bool,
     finalize: bool,
     skip_scan: bool,
+    allow_breaking: bool,
 }
 
 impl Layout {
@@ -263,6 +284,7 @@ impl Shop {
                 revert_on_trap: self.version > 1 && !layout.replace && !finalize,
                 replace: layout.replace,
                 skip_scan: layout.skip_scan,
+                allow_breaking: layout.allow_breaking.then(|| "test".to_owned()),
                 ..Safeguards::default()
             },
         }))

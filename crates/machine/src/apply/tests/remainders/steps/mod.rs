@@ -150,6 +150,10 @@ fn exceeded_limit_blocks_only_the_switch() {
         assert!(status.failed == 1 && status.samples[0].contains("\"c\""), "{status:?}");
         assert_eq!(shop.run.step(shop.change, Step::Approve), "step_refused");
         shop.write(repair);
+        if !shop.blockers().is_empty() {
+            assert_eq!(shop.step_status().popular, 1);
+            shop.step(Step::Approve);
+        }
         shop.step(Step::Switch);
     }
 }
@@ -208,7 +212,11 @@ fn popular_row_needs_separate_approval() {
 
 #[test]
 fn irreversible_write_has_no_effect() {
-    for (orders, write) in [(STEP_DEPENDENTS_MAX, json!({"size": 5})), (0, Value::Null)] {
+    use crate::FailureCode::{MigrationFailed, TooLarge};
+    for (orders, write, code) in [
+        (STEP_DEPENDENTS_MAX, json!({"size": 5}), TooLarge),
+        (0, Value::Null, MigrationFailed),
+    ] {
         let mut shop = shop();
         shop.add_orders(orders);
         shop.plan(&layout());
@@ -218,7 +226,7 @@ fn irreversible_write_has_no_effect() {
         shop.step(Step::Switch);
         let outcome = shop.send(json!([["sets", "1", write]]));
         assert!(
-            matches!(&outcome, Outcome::Failed(it) if it.code() == crate::FailureCode::MigrationFailed),
+            matches!(&outcome, Outcome::Failed(it) if it.code() == code),
             "{outcome:?}"
         );
         assert_eq!(shop.rows("sets"), json!({"1": {"size": 1}}));

@@ -35,6 +35,7 @@ fn shrunken_group_is_converted_completely() {
     shop.plan(&layout_with("prefix:/"));
     assert_eq!(shop.step_status().failed, 1);
     shop.write((10..45).map(|tag| json!(["lines", format!("c/{tag}"), null])).collect());
+    shop.step(Step::Approve);
     shop.step(Step::Switch);
     assert_eq!(shop.rows("carts")["c"]["tags"].as_array().unwrap().len(), 15);
 }
