@@ -1,5 +1,6 @@
 import type { Config } from "./config.js";
 import type { Command, Query } from "./handler.js";
+import type { Migration } from "./migrations/history.js";
 import type { Step } from "./step.js";
 import type { Stream } from "./stream.js";
 import type { Table } from "./table.js";
@@ -36,6 +37,8 @@ export interface Application {
   config?: Config<unknown>[];
   /** The names of the endpoints that the application calls. */
   endpoints?: string[];
+  /** The history, oldest first, from `src/migrations/index.ts`. It replaces shapes, moves and steps. */
+  migrations?: Migration[] | null;
   moves?: Move[];
   steps?: Step[];
   expectedDifferences?: ExpectedDifference[];
@@ -44,5 +47,5 @@ export interface Application {
 /** Declares the application. The result must be the default export of `src/app.ts`. */
 export function application(declaration: Application): Required<Application> {
   const lists = { commands: [], queries: [], tables: [], streams: [], config: [], endpoints: [], moves: [] };
-  return { about: "", ...lists, steps: [], expectedDifferences: [], ...declaration };
+  return { about: "", ...lists, migrations: null, steps: [], expectedDifferences: [], ...declaration };
 }

@@ -1,4 +1,4 @@
-// Steps, which convert groups of rows between two layouts. docs/guides/steps.md describes them.
+// Steps, which convert groups of rows between two layouts. docs/reference/steps.md describes them.
 import { native } from "./native.js";
 import { s, type Json } from "./schema.js";
 import type { Table } from "./table.js";
@@ -22,7 +22,7 @@ export interface Step extends Declaration {
   run(direction: "up" | "down"): void;
 }
 
-interface WireRow {
+export interface WireRow {
   table: string;
   key: string;
   document: Json;
@@ -67,7 +67,7 @@ export class Group {
     });
   }
 
-  /** Reads a shared row, or the fields of another row that the step lists under `reads`. */
+  /** Reads a shared row, or the fields of another row that are listed under `reads`. */
   lookup<T>(table: Table<T>, key: string): T | undefined {
     return table.get(key);
   }
@@ -96,15 +96,18 @@ function rejectInput(problem: string): never {
   throw new TypeError(`the group is not valid JSON: ${problem}`);
 }
 
+/** Passes the current call's group to `convert`, and replies with the rows that it adds to `output`. */
+export function convertGroup(convert: (id: string, input: WireRow[], output: WireRow[]) => void): void {
+  const { id, rows } = native.input(s.json().handle, rejectInput) as { id: string; rows: WireRow[] };
+  const output: WireRow[] = [];
+  convert(id, rows, output);
+  native.output(s.json().handle, output);
+}
+
 /** Declares a step. List it under the application's `steps`. */
 export function step(declaration: Declaration & Record<"up" | "down", (group: Group) => void>): Step {
   return {
     ...declaration,
-    run(direction) {
-      const { id, rows } = native.input(s.json().handle, rejectInput) as { id: string; rows: WireRow[] };
-      const output: WireRow[] = [];
-      declaration[direction](new Group(id, rows, output));
-      native.output(s.json().handle, output);
-    },
+    run: (direction) => convertGroup((id, input, output) => declaration[direction](new Group(id, input, output))),
   };
 }

@@ -4,6 +4,7 @@ import { dirname, join } from "node:path";
 
 import { BuildError } from "./error.js";
 import { describeFuel } from "./fuel.js";
+import { checkFilesListed } from "./history.js";
 import { GENERATED, generateFiles } from "./manifest.js";
 import { buildModule, DEFAULT_ENTRY } from "./snapshot.js";
 
@@ -15,6 +16,7 @@ function build(entry = DEFAULT_ENTRY, directory = "."): void {
     );
   }
   const { module, description, log, stateBytes, licenses } = buildModule(".", entry);
+  checkFilesListed(description, join(dirname(entry), "migrations"));
   const files = generateFiles(description, (message) => console.warn(`Warning: ${message}`));
   for (const line of log) console.log(line);
   mkdirSync(directory, { recursive: true });

@@ -2,6 +2,7 @@
 import type { Description } from "../guest/describe.js";
 import type { JsonSchema } from "../schema.js";
 import { BuildError } from "./error.js";
+import { checkHistory, historyFields } from "./history.js";
 import { stringifyJson } from "./json.js";
 import { fitsToml, Sections, toToml } from "./toml.js";
 
@@ -132,6 +133,7 @@ function manifest(app: Description, files: Map<string, string>, warn?: Warn): st
     queries: new Sections(app.queries.map(({ name }) => ({ name }))),
     tables: new Sections(tables),
     streams: new Sections(streams),
+    ...historyFields(app),
     moves: new Sections(moves),
     steps: new Sections(app.steps),
     expected_differences: new Sections(app.expectedDifferences),
@@ -163,6 +165,7 @@ function clientSchemas(app: Description): object {
 /** Returns the manifest and the schema files, by relative path. Throws a `BuildError` if a declaration is invalid. */
 export function generateFiles(app: Description, warn?: Warn): Map<string, string> {
   check(app);
+  checkHistory(app);
   const files = new Map<string, string>();
   files.set("client-schemas.json", `${stringifyJson(clientSchemas(app), 2)}\n`);
   files.set("manifest.toml", GENERATED + manifest(app, files, warn));

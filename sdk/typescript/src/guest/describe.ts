@@ -3,6 +3,7 @@ import type { Cast } from "../handler.js";
 import { ANYTHING, INCOMPLETE, type JsonSchema, type Schema } from "../schema.js";
 import type { Step } from "../step.js";
 import type { Conversion, Index } from "../table.js";
+import type { MigrationDescription } from "./migrations.js";
 
 interface Operation {
   name: string;
@@ -31,6 +32,8 @@ export interface Description {
   streams: { name: string; schema: JsonSchema; eventVersion?: number; downcasts?: Cast[] }[];
   config: { name: string; value: unknown }[];
   endpoints: string[];
+  /** `null` if the application does not use a history. */
+  migrations: MigrationDescription[] | null;
   moves: Move[];
   steps: Omit<Step, "run">[];
   expectedDifferences: ExpectedDifference[];
@@ -52,7 +55,7 @@ function operation({
  * Describes the stored rows that a schema can read. For a Standard Schema, these are its inputs: a stored row may lack
  * a field that has a default, and may have fields of another version.
  */
-function rowSchema(schema: Schema<unknown>): { schema: JsonSchema; describesRows: boolean } {
+export function rowSchema(schema: Schema<unknown>): { schema: JsonSchema; describesRows: boolean } {
   try {
     const json = schema.toJSON();
     if (ANYTHING.stringify(json).includes(INCOMPLETE)) return { schema: {}, describesRows: false };
@@ -76,6 +79,8 @@ export function describe(app: Required<Application>): Description {
       return { ...operation(command), version, internal, upcasts };
     }),
     queries: app.queries.map(operation),
+    // The code that describes the entries is bundled only if there are any.
+    migrations: app.migrations && [],
     steps: app.steps.map(({ name, from, to, reads }) => ({ name, from, to, reads })),
     tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], chain, indexes = {} } }) => {
       return {

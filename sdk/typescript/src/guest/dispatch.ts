@@ -2,7 +2,7 @@
 import type { Application } from "../application.js";
 import { context } from "../context.js";
 import type { Handler } from "../handler.js";
-import { native, type Key } from "../native.js";
+import { native, type Dispatcher, type Key } from "../native.js";
 import { Refusal } from "../refusal.js";
 import { ANYTHING, type Schema } from "../schema.js";
 import type { Conversion, Table } from "../table.js";
@@ -76,7 +76,7 @@ export function serve(app: Required<Application>): void {
   const links = new Map(app.tables.map((table) => [table.name, linksOf(table)]));
   const tables = new Map(app.tables.map((table) => [table.name, table]));
   warmLibraries();
-  native.serve({
+  const dispatcher: Dispatcher = {
     // These two functions share no code, because a call costs time and one level of the limited call depth.
     apply(name, version) {
       const command = commands.get(name)?.[version] ?? undeclared("unknown_command", `version ${version} of ${name}`);
@@ -100,5 +100,6 @@ export function serve(app: Required<Application>): void {
       native.output(ANYTHING.handle, { ...reason, ...exception.details, ...reason });
       return true;
     },
-  });
+  };
+  native.serve(app.migrations?.[0]?.extend(app, dispatcher) ?? dispatcher);
 }
