@@ -40,7 +40,7 @@ struct OutputRow<'a, T: ?Sized> {
 /// The rows that one call of a step's function converts, and the rows that it returns for the other layout.
 ///
 /// The host calls the functions of the step `NAME` as the queries `NAME/up` and `NAME/down`, which clients cannot run. See
-/// `docs/guides/steps.md`.
+/// `docs/reference/steps.md`.
 pub struct Group<'c> {
     host: &'c mut dyn crate::Host,
     input: Input<'c>,

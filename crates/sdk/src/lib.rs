@@ -24,6 +24,8 @@ mod host;
 mod index;
 mod input;
 mod json;
+#[cfg(feature = "migrations")]
+mod migrations;
 mod named;
 mod output;
 mod scan;
@@ -50,6 +52,8 @@ pub use host::Host;
 pub use index::IndexScan;
 pub use input::{Command, Migration, Query};
 pub use json::to_json;
+#[cfg(feature = "migrations")]
+pub use migrations::{History, Keys, Parts};
 pub use output::{Refusal, Reply};
 pub use scan::{Row, Scan};
 pub use table::Table;

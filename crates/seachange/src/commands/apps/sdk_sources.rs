@@ -10,7 +10,7 @@ macro_rules! sources {
 }
 
 /// All SDK files except `Cargo.toml`.
-const SOURCES: [(&str, &str); 30] = sources![
+const SOURCES: [(&str, &str); 34] = sources![
     "src/application.rs",
     "src/base64.rs",
     "src/blob.rs",
@@ -31,6 +31,10 @@ const SOURCES: [(&str, &str); 30] = sources![
     "src/input.rs",
     "src/json.rs",
     "src/lib.rs",
+    "src/migrations/aggregates.rs",
+    "src/migrations/keys.rs",
+    "src/migrations/mod.rs",
+    "src/migrations/parts.rs",
     "src/named.rs",
     "src/output.rs",
     "src/scan.rs",
