@@ -1,6 +1,7 @@
 //! End-to-end tests that run the real binary with real processes, sockets and disks.
 
 mod admission;
+mod app_migration;
 mod backup;
 mod bad_data;
 mod bad_input;

@@ -30,6 +30,7 @@ impl Arguments {
         let package = Package::read(&self.directory, false)?;
         package.contract()?;
         let manifest = package.manifest;
+        super::migration::check_declared(&self.directory, &manifest)?;
         output::line(format!(
             "{} version {} is built",
             manifest.application, manifest.version

@@ -9,6 +9,7 @@ mod convert;
 mod dev;
 pub(super) mod dry_run;
 mod install;
+mod migration;
 mod new;
 mod project;
 pub(super) mod rehearsal;
@@ -37,6 +38,12 @@ pub enum Command {
     New(new::Arguments),
     /// Build the module of a Rust or TypeScript application
     Build(build::Arguments),
+    /// Create, undo or replace the migrations in an application's project
+    #[command(
+        subcommand,
+        after_help = "Example:\n  seachange app migration new add_currency --table accounts"
+    )]
+    Migration(migration::Command),
     /// Generate a typed client for an application in Python, TypeScript or Rust
     Client(clients::Arguments),
     /// Rebuild an application whenever its sources change, and deploy it to a local node
@@ -77,6 +84,7 @@ impl Command {
         match self {
             Command::New(arguments) => arguments.run(),
             Command::Build(arguments) => arguments.run(),
+            Command::Migration(command) => command.run(environment).await,
             Command::Client(arguments) => arguments.run(environment).await,
             Command::Dev(arguments) => arguments.run(environment).await,
             Command::Install(arguments) => arguments.run(environment).await,

@@ -31,7 +31,7 @@ pub struct Arguments {
 }
 
 /// A Rust project's files. Templates that tools would interpret in this repository are stored under other names.
-const RUST_FILES: [(&str, &str); 5] = [
+const RUST_FILES: [(&str, &str); 6] = [
     (
         "Cargo.toml",
         include_str!("../../../templates/application/Cargo.toml.template"),
@@ -46,10 +46,14 @@ const RUST_FILES: [(&str, &str); 5] = [
     ),
     ("README.md", include_str!("../../../templates/application/README.md")),
     ("src/lib.rs", include_str!("../../../templates/application/src/lib.rs")),
+    (
+        "src/migrations/mod.rs",
+        include_str!("../../../templates/application/src/migrations/mod.rs"),
+    ),
 ];
 
 /// A TypeScript project's files. Its build generates the manifest.
-const TYPESCRIPT_FILES: [(&str, &str); 6] = [
+const TYPESCRIPT_FILES: [(&str, &str); 7] = [
     (
         "package.json",
         include_str!("../../../templates/typescript/package.json.template"),
@@ -67,6 +71,10 @@ const TYPESCRIPT_FILES: [(&str, &str); 6] = [
     (
         "src/app.test.ts",
         include_str!("../../../templates/typescript/src/app.test.ts"),
+    ),
+    (
+        "src/migrations/index.ts",
+        include_str!("../../../templates/typescript/src/migrations/index.ts"),
     ),
 ];
 

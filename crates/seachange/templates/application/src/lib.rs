@@ -1,6 +1,8 @@
 //! Named counters: a starting point for your own application.
 
-use sdk::{Application, Command, Context, Query, Refusal, Reply};
+mod migrations;
+
+use sdk::{Application, Command, Context, Migration, Query, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 
 /// The application. It has no fields, because all state is stored in tables.
@@ -46,8 +48,12 @@ impl Application for Counters {
     fn query(&self, context: &mut Context<'_>, query: Query<'_>) -> Result<Reply, Refusal> {
         match query.name {
             "sum" => sum(context),
-            _ => Err(query.unknown()),
+            _ => migrations::HISTORY.query(context, query),
         }
+    }
+
+    fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
+        migrations::HISTORY.migrate(row)
     }
 }
 

@@ -1,6 +1,8 @@
 // Named counters: a starting point for your own application.
 import { application, command, query, Refusal, s, stream, table } from "seachange-sdk";
 
+import { migrations } from "./migrations/index.js";
+
 const Counter = s.object({ value: s.integer() });
 
 /** One row per counter, keyed by its name. All state is stored in tables: variables are reset before every command. */
@@ -42,4 +44,5 @@ export default application({
   queries: [sum],
   tables: [counters],
   streams: [added],
+  migrations,
 });
