@@ -49,7 +49,14 @@ pub fn lint(root: &Path) -> anyhow::Result<()> {
 
 /// Runs the tests that build modules and run them in memory. It omits those for which a node compiles a module.
 pub fn smoke(root: &Path) -> anyhow::Result<()> {
-    test(root, |file| file != "tests/node.test.ts")
+    test(root, |file| {
+        ![
+            "tests/kinds.test.ts",
+            "tests/migration-commands.test.ts",
+            "tests/node.test.ts",
+        ]
+        .contains(&file)
+    })
 }
 
 /// Runs all tests.
