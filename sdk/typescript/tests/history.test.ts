@@ -1,6 +1,6 @@
 // The manifest of a migration history, and the mistakes that its build reports.
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -14,6 +14,7 @@ import { generateFiles } from "../src/build/manifest.js";
 import { buildModule } from "../src/build/snapshot.js";
 import { Guest, withLength } from "../src/testing/guest.js";
 import { Store } from "../src/testing/store.js";
+import { ROOT } from "./cluster.js";
 
 const project = mkdtempSync(join(tmpdir(), "seachange-history-"));
 after(() => rmSync(project, { recursive: true }));
@@ -140,6 +141,16 @@ test("group rejects the other layout's declaration", () => {
   assert.throws(query("20270101000000_a/up"), /up cannot read.*`from`/);
   assert.throws(query("20270101000000_a/down"), /down cannot write.*`from`/);
   assert.throws(query("20270101000000_a.2/up"), { code: "unknown_migration" });
+});
+
+test("examples of the guide build", () => {
+  const guide = readFileSync(join(ROOT, "docs/guides/migrations.md"), "utf8");
+  const examples = [...guide.matchAll(/```ts\n([^]*?)```/g)].map(([, code = ""]) => code);
+  assert.ok(examples.length >= 5);
+  for (const example of examples) {
+    writeFileSync(join(project, "example.ts"), example);
+    assert.match(manifest('migrations: [first(require("./example.ts").default)]'), /^\[\[migrations\]\]$/m);
+  }
 });
 
 test("empty history adds no code", () => {

@@ -64,7 +64,19 @@ impl Session {
     /// Writes a file in the current directory.
     pub fn write(&self, path: &str, text: &str) -> anyhow::Result<()> {
         let text = text.replace(DEFAULT_RECEIVER, &self.receiver_address);
-        fs::write(self.directory.join(path), text).with_context(|| format!("cannot write {path}"))
+        fs::write(self.resolve(path)?, text).with_context(|| format!("cannot write {path}"))
+    }
+
+    /// Returns the file that a page means. `TIMESTAMP` stands for the generated start of an existing migration's name.
+    fn resolve(&self, path: &str) -> anyhow::Result<PathBuf> {
+        let Some((directory, suffix)) = path.split_once("TIMESTAMP") else {
+            return Ok(self.directory.join(path));
+        };
+        let mut files = fs::read_dir(self.directory.join(directory))?
+            .flatten()
+            .map(|entry| entry.path());
+        let file = files.find(|file| file.to_string_lossy().ends_with(suffix));
+        file.with_context(|| format!("no file matches {path}"))
     }
 
     /// Runs a command, which must succeed unless it ends in `# exits with N`, and print the `expected` lines, if any are given.

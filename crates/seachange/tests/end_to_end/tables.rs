@@ -370,7 +370,7 @@ async fn rekeying_works_unless_keys_collide() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_moves_work() {
-    let manual = include_str!("../../../../docs/guides/table-migrations.md");
+    let manual = include_str!("../../../../docs/reference/shapes-and-moves.md");
     let section = manual
         .split("### Moving rows")
         .nth(1)
