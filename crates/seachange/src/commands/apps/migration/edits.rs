@@ -4,8 +4,6 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
-
 use crate::cli::exit::CliError;
 
 #[derive(Debug)]
@@ -55,15 +53,23 @@ impl Edits {
         }
         let mut lines = Vec::new();
         for edit in &self.edits {
-            let (result, line) = match edit {
-                Edit::Create(path, text) => (create(path, text), format!("created {}", shown(path))),
-                Edit::Update(path, text) => (update(path, text), format!("updated {}", shown(path))),
+            let (path, result, line) = match edit {
+                Edit::Create(path, text) => (path, create(path, text), format!("created {}", shown(path))),
+                Edit::Update(path, text) => (path, update(path, text), format!("updated {}", shown(path))),
                 Edit::Move(from, to) => (
+                    to,
                     create_parent(to).and_then(|()| fs::rename(from, to)),
                     format!("moved {} to {}", shown(from), shown(to)),
                 ),
             };
-            result.with_context(|| format!("the project is incomplete: not {line} (done so far: {lines:?})"))?;
+            if let Err(error) = result {
+                let remedy = if lines.is_empty() {
+                    String::new()
+                } else {
+                    format!("Before you try again, undo these changes: {}.", lines.join("; "))
+                };
+                return Err(CliError::failed(format!("cannot write {}: {error}", shown(path)), remedy).into());
+            }
             lines.push(line);
         }
         lines.extend(self.notes);
