@@ -51,7 +51,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
-    let changed_keys = super::changed_keys::check(&api, &plan, &safeguards).await?;
+    let payloads = super::pending_payloads::check(&api, &plan, &safeguards).await?;
     let rewritten = remainders::check_rewritten(&api, &plan.manifest.application, principal.caller.as_ref()).await?;
     let compiled = programs::check(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let preconditions = preview.checks.into_iter().map(|check| {
@@ -73,7 +73,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         .chain(overlap)
         .chain(dropped_usage)
         .chain(dropped_timers)
-        .chain(changed_keys)
+        .chain(payloads)
         .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(compiled);

@@ -1,7 +1,6 @@
 //! `GET /v1/apps` and `GET /v1/apps/{app}`
 
 pub(crate) mod batch;
-mod changed_keys;
 pub(crate) mod changes;
 pub(crate) mod commands;
 pub(crate) mod convert;
@@ -10,6 +9,7 @@ pub(crate) mod internal_commands;
 pub(crate) mod manifest_depth;
 pub(crate) mod modules;
 pub(crate) mod old_readers;
+mod pending_payloads;
 pub(crate) mod programs;
 pub(crate) mod queries;
 pub(crate) mod redact;

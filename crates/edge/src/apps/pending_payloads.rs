@@ -1,13 +1,64 @@
-//! Warns about the pending timers and calls that may refer to keys which an upgrade changes.
+//! Warns about the pending timers and calls that an upgrade may leave in an earlier layout.
 
 use std::collections::BTreeMap;
 
 use client::wire::{PlanCheck, Verdict};
-use machine::{DataMigration, PlanApplication, Safeguards, TableStep};
+use machine::{Catalog, DataMigration, MigrationHistory, PlanApplication, Safeguards, TableStep};
 
 use crate::codes::ApiError;
 use crate::service::Api;
 use crate::tables::timers;
+
+const TIMERS: &str = "timers";
+const CALLS: &str = "calls";
+
+/// A reason for payloads and contexts to be outdated.
+enum Cause<'a> {
+    /// A migration changes keys.
+    Migration(&'a DataMigration),
+    /// A released step may change keys.
+    Step(String),
+    /// The new baseline may replace functions that the active version has.
+    Baseline {
+        active: &'a MigrationHistory,
+        new: &'a MigrationHistory,
+    },
+}
+
+impl Cause<'_> {
+    fn affects(&self, kind: &str, command: &str) -> bool {
+        match self {
+            Cause::Migration(it) => !(if kind == TIMERS { &it.timers } else { &it.calls }).contains(command),
+            Cause::Step(_) => true,
+            Cause::Baseline { active, new } => {
+                let subject = format!("{kind}/{command}");
+                new.baseline.subjects.get(&subject) != active.baseline.subjects.get(&subject)
+            }
+        }
+    }
+
+    fn warning(&self, pending: &str) -> PlanCheck {
+        let unconverted = format!("but does not convert the pending {pending}. If they contain old keys");
+        let (name, what) = match self {
+            Cause::Migration(DataMigration { name, .. }) => (
+                "changed_keys",
+                format!("migration {name} changes keys, {unconverted}, convert them in that migration"),
+            ),
+            Cause::Step(name) => (
+                "changed_keys",
+                format!("step {name} may change keys, {unconverted}, use a migration, which can convert them"),
+            ),
+            Cause::Baseline { .. } => (
+                "baseline",
+                format!(
+                    "the baseline replaces a migration that converts the pending {pending}. Those that are older than \
+                     the migration will fail: keep it until they are delivered"
+                ),
+            ),
+        };
+        PlanCheck::new(name, Verdict::Warning, what)
+    }
+}
 
 /// Returns whether a released step changes keys, or has functions that cannot be inspected.
 fn may_change_keys(step: &TableStep) -> bool {
@@ -17,55 +68,60 @@ fn may_change_keys(step: &TableStep) -> bool {
         .is_none_or(|(up, _)| up.matches("new_key(").count() > 1)
 }
 
+fn causes<'a>(catalog: &'a Catalog, plan: &'a PlanApplication, safeguards: &'a Safeguards) -> Vec<Cause<'a>> {
+    let (name, new) = (&plan.manifest.application, safeguards.history());
+    let missing = catalog.missing_migrations(name, new).into_iter();
+    let rekeying = missing.filter(|it| it.groups.iter().any(|it| it.changes_keys));
+    let mut causes = Vec::from_iter(rekeying.map(Cause::Migration));
+    if new.is_empty() && !safeguards.replace {
+        let mut steps = machine::planned_steps(catalog, plan, safeguards).into_iter();
+        causes.extend(
+            steps
+                .find(|it| may_change_keys(it))
+                .map(|it| Cause::Step(it.name.clone())),
+        );
+    }
+    let active = catalog
+        .active_version(name)
+        .map(|it| catalog.history_of(name, it.manifest.version));
+    let active = active.filter(|it| it.baseline != new.baseline);
+    causes.extend(active.map(|active| Cause::Baseline { active, new }));
+    causes
+}
+
+/// Returns the number of an application's pending timers and calls, by kind and command.
+async fn count_pending(api: &Api, name: &str) -> Result<BTreeMap<(&'static str, String), u64>, ApiError> {
+    let mut pending = BTreeMap::new();
+    for usage in &timers::count(api, name).await?.counts {
+        *pending.entry((TIMERS, usage.command.clone())).or_default() += usage.pending;
+    }
+    let calls = api.cluster.call_overview().state;
+    for (route, counts) in calls.routes.iter().filter(|(route, _)| route.application == name) {
+        if let Some((command, _)) = &route.then {
+            *pending.entry((CALLS, command.clone())).or_default() += counts.pending + counts.failed;
+        }
+    }
+    Ok(pending)
+}
+
 pub(super) async fn check(
     api: &Api,
     plan: &PlanApplication,
     safeguards: &Safeguards,
 ) -> Result<Vec<PlanCheck>, ApiError> {
-    let (catalog, name) = (api.cluster.catalog(), &plan.manifest.application);
-    let missing = catalog.missing_migrations(name, safeguards.history());
-    let rekeying = missing.iter().filter(|it| it.groups.iter().any(|it| it.changes_keys));
-    let mut causes: Vec<(String, Option<&DataMigration>)> = rekeying
-        .map(|it| (format!("migration {} changes keys", it.name), Some(*it)))
-        .collect();
-    if safeguards.history().is_empty() && !safeguards.replace {
-        let steps = machine::planned_steps(&catalog, plan, safeguards).into_iter();
-        let step = steps.into_iter().find(|it| may_change_keys(it));
-        causes.extend(step.map(|it| (format!("step {} may change keys", it.name), None)));
-    }
+    let catalog = api.cluster.catalog();
+    let causes = causes(&catalog, plan, safeguards);
     if causes.is_empty() {
         return Ok(Vec::new());
     }
-    let (pending, calls) = (timers::count(api, name).await?, api.cluster.call_overview().state);
-    let checks = causes.into_iter().filter_map(|(cause, migration)| {
-        let mut unconverted = BTreeMap::<(&str, &str), u64>::new();
-        for usage in pending
-            .counts
+    let pending = count_pending(api, &plan.manifest.application).await?;
+    let checks = causes.iter().filter_map(|cause| {
+        let affected = pending
             .iter()
-            .filter(|usage| migration.is_none_or(|it| !it.timers.contains(&usage.command)))
-        {
-            *unconverted.entry(("timers", &usage.command)).or_default() += usage.pending;
-        }
-        for (route, counts) in calls.routes.iter().filter(|(route, _)| route.application == *name) {
-            if let Some((command, _)) = route
-                .then
-                .as_ref()
-                .filter(|(then, _)| migration.is_none_or(|it| !it.calls.contains(then)))
-            {
-                *unconverted.entry(("calls", command)).or_default() += counts.pending + counts.failed;
-            }
-        }
-        let listed = unconverted
-            .iter()
-            .map(|((kind, command), count)| format!("{kind} of command {command}: {count}"));
-        let listed = Some(Vec::from_iter(listed).join("; ")).filter(|it| !it.is_empty())?;
-        let remedy = if migration.is_some() {
-            "convert them in that migration"
-        } else {
-            "use a migration, which can convert them"
-        };
-        let what = format!("{cause}, but does not convert the pending {listed}. If they contain old keys, {remedy}");
-        Some(PlanCheck::new("changed_keys", Verdict::Warning, what))
+            .filter(|((kind, command), _)| cause.affects(kind, command));
+        let listed = affected.map(|((kind, command), count)| format!("{kind} of command {command}: {count}"));
+        let listed = Vec::from_iter(listed).join("; ");
+        (!listed.is_empty()).then(|| cause.warning(&listed))
     });
     Ok(checks.collect())
 }

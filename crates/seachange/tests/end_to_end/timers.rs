@@ -1,6 +1,6 @@
 //! Payload versions of timers, failed timers and internal commands, through the command line and the client protocols.
 
-use client::wire::{Code, Verdict};
+use client::wire::{AppManifest, Code, Verdict};
 use client::{Admin, Client, HttpRequest, Options};
 use environment::Environment;
 use serde_json::json;
@@ -25,6 +25,13 @@ impl Alarm {
         );
         std::fs::write(directory.path().join("manifest.toml"), manifest).unwrap();
         Alarm(directory)
+    }
+
+    fn with(self, declarations: &str) -> Alarm {
+        let path = self.0.path().join("manifest.toml");
+        let manifest = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, format!("{manifest}\n{declarations}")).unwrap();
+        self
     }
 
     pub fn path(&self) -> &str {
@@ -196,4 +203,27 @@ async fn first_failure_during_migration_is_copied() {
         (json!([]), &json!(1))
     );
     at_green.ok(&["migrate", "revert"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_warns_about_unconverted_timers() {
+    let (cluster, _) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let alarm = |version, declarations: &str| Alarm::new(version, "{ name = 'ring' }").with(declarations);
+    let warns = |name, alarm: Alarm| {
+        let report = line.dry_run(5, &["app", "upgrade", "alarm", alarm.path()]);
+        assert_check(&report, name, Verdict::Warning, &["timers of command ring: 1"]);
+    };
+    line.ok(&["app", "install", alarm(1, "").path()]);
+    schedule(&line, "1", 1 << 50, "ring");
+    let migration = "[[migrations]]\nname = '20270101000000_ring'";
+    let rekeying = "groups = [{ from = { rung = 'key' }, to = { rung = 'key' }, changes_keys = true }]";
+    warns("changed_keys", alarm(2, &format!("{migration}\n{rekeying}")));
+
+    let converting = alarm(2, &format!("{migration}\ntimers = ['ring']"));
+    line.ok(&["app", "upgrade", "alarm", converting.path(), "--finalize"]);
+    let manifest = std::fs::read_to_string(converting.0.path().join("manifest.toml")).unwrap();
+    let baseline = edge::baseline_of(&AppManifest::from_toml(&manifest).unwrap(), 1).unwrap();
+    let declared = toml::to_string(&std::collections::BTreeMap::from([("baseline", baseline)])).unwrap();
+    warns("baseline", alarm(3, &declared));
 }
