@@ -138,6 +138,15 @@ class Recovery(BackupCase):
         self.node.kill()
         self.assertIn("plan again", self.apply(code=1).stderr)
 
+    def test_repair_invalidates_the_plan(self):
+        page, intact = self.recover_partially()
+        page.write_bytes(intact)
+        self.cli("rebuild", f"--data={self.node.data}")
+        self.node.start()
+        self.node.until("the rebuild", lambda: "rebuild_started" in self.node.log.read_text())
+        self.node.kill()
+        self.assertIn("plan again", self.apply(code=1).stderr)
+
     def test_plan_keeps_backup_of_older_term(self):
         self.lose_majority(self.others[1])
         summary = json.loads(self.cli("recover", "collect", f"--data={self.node.data}").stdout)

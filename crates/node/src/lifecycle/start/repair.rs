@@ -17,6 +17,7 @@ use super::open::OpenError;
 use crate::lifecycle::founding::{join, survey};
 use crate::lifecycle::node::{Config, StartError, Wait};
 use crate::limits::REBUILD_RETRY;
+use crate::members::recovery;
 use crate::peer;
 use crate::peer::frames::{Dismissed, Hello};
 use crate::peer::startup_listener::StartupListener;
@@ -59,7 +60,11 @@ impl Repairs<'_> {
     /// Performs the repair that the local metadata requests.
     pub async fn run_pending(&self) -> Result<(), OpenError> {
         let (context, hello) = (&self.context, self.hello());
-        match context.lifecycle.metadata().repair {
+        let repair = context.lifecycle.metadata().repair;
+        if repair.is_some() {
+            self.invalidate_recovery_plan()?;
+        }
+        match repair {
             None => Ok(()),
             Some(Repair::Install) => {
                 let bundle = Bundle::at(&self.config.data.join(INCOMING));
@@ -111,6 +116,7 @@ impl Repairs<'_> {
             .while_member(await_source(&self.context, &self.hello(), &damage))
             .await?;
         if level.max(identity.level) >= Feature::Members.level() {
+            self.invalidate_recovery_plan()?;
             *identity = self.while_member(self.rejoin(*identity, &damage)).await?;
             self.context.identity = (*identity).into();
         } else if !is_rebuild_ordered(&self.context.lifecycle.metadata()) {
@@ -121,6 +127,14 @@ impl Repairs<'_> {
             ))));
         }
         Ok(())
+    }
+
+    /// A repair can replace the log that an interrupted recovery has extended.
+    fn invalidate_recovery_plan(&self) -> Result<(), RepairError> {
+        Ok(recovery::extension::forget(
+            self.context.environment,
+            &self.config.data,
+        )?)
     }
 
     fn lost_vote(&self) -> Result<Option<String>, RepairError> {
