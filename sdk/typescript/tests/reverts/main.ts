@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
+import { counter } from "./counter.js";
 import { cutover } from "./cutover.js";
 import { Packages } from "./packages.js";
 import { INSTALLATIONS, SCENARIOS } from "./scenarios.js";
@@ -16,10 +17,10 @@ const USAGE = `usage: cargo xtask reverts [FLAGS]
 
   --seachange BINARY  the binary to measure (default: SEACHANGE, or a release build)
   --baseline BINARY   the binary to compare it with (default: a build of the latest release)
-  --only NAMES        any of steady,open,scan,steps (the default) and sharing,cutover
+  --only NAMES        any of steady,open,scan,steps (the default) and sharing,counter,cutover
   --languages NAMES   any of rust,typescript
   --changes NAMES     open, steps: any of shape,move,jq-move; steps omits jq-move
-  --rounds N          rounds of open, scan and cutover; steady has four times as many (default: 5)
+  --rounds N          rounds of open, scan, counter and cutover; steady has four times as many (default: 5)
   --seconds S         duration of each timed load (default: 0.5)
   --rows N            steady, open: rows that a round writes (default: 10000)
   --scan-rows N       scan: rows that a command scans (default: 3000)
@@ -27,6 +28,7 @@ const USAGE = `usage: cargo xtask reverts [FLAGS]
   --step-rounds N     steps: rounds of a shape change (default: 5)
   --move-rounds N     steps: rounds of a move, each of which copies the table (default: 3)
   --resources N,N     sharing: numbers of resources (default: 100000,1000000)
+  --children N        counter: rows to count (default: 1000000)
   --timers N          cutover: pending timers (default: 1000000)
   --nodes N           nodes in each cluster (default: 1)
   --own-sdk           build the TypeScript modules with each binary's own SDK, not both with the baseline's`;
@@ -47,6 +49,7 @@ const { values: flags } = parseArgs({
     "step-rounds": text("5"),
     "move-rounds": text("3"),
     resources: text("100000,1000000"),
+    children: text("1000000"),
     timers: text("1000000"),
     nodes: text("1"),
     "own-sdk": { type: "boolean" },
@@ -83,8 +86,8 @@ function loadFromFlags(directory: string): Load {
 }
 
 /** Returns the selected measurements, each of which prints one table. */
-function measurements(load: Load): (() => Promise<void>)[] {
-  const only = selection(flags.only, "steady", "open", "scan", "steps", "sharing", "cutover");
+function measurements(load: Load, directory: string): (() => Promise<void>)[] {
+  const only = selection(flags.only, "steady", "open", "scan", "steps", "sharing", "counter", "cutover");
   const languages = selection(flags.languages, "rust", "typescript");
   const changes = selection(flags.changes, "shape", "move", "jq-move");
   const sizes = flags["step-rows"]
@@ -95,7 +98,10 @@ function measurements(load: Load): (() => Promise<void>)[] {
   const lossy = SCENARIOS.filter(({ language, change }) => languages.has(language) && changes.has(change));
   const rounds = (change: string) => positive(flags[change === "shape" ? "step-rounds" : "move-rounds"]);
   const current = load.binaries[0] ?? assert.fail();
+  // The baseline's SDK can lack migrations.
+  const withOwnSdk = () => ({ ...current, packages: new Packages(current.path, join(directory, "counter")) });
   const all = {
+    counter: [() => counter(withOwnSdk(), load, positive(flags.children))],
     sharing: flags.resources.split(",").map((rows) => () => sharing(current, load.nodes, positive(rows))),
     cutover: [() => cutover(current, load.nodes, positive(flags.timers), load.rounds)],
     steady: installations.map((installation) => () => steady(load, installation)),
@@ -113,7 +119,7 @@ if (flags.help) {
 } else {
   const directory = mkdtempSync(join(tmpdir(), "seachange-packages-"));
   try {
-    for (const measure of measurements(loadFromFlags(directory))) {
+    for (const measure of measurements(loadFromFlags(directory), directory)) {
       // A failure does not discard the rest of a long run.
       await measure().catch((error: unknown) => {
         console.error(error);

@@ -26,8 +26,8 @@ export class Figures {
   }
 
   /** Prints medians. The ratio is the median of the ratios within each round. */
-  print(title: string): void {
-    console.log(`\n| ${title} | current (range) | baseline (range) | ratio | its quartiles | its range | rounds |`);
+  print(title: string, [first, second] = ["current", "baseline"]): void {
+    console.log(`\n| ${title} | ${first} (range) | ${second} (range) | ratio | its quartiles | its range | rounds |`);
     console.log(`|---${"|--:".repeat(6)}|`);
     for (const [name, { current, baseline }] of this.figures) {
       const ratios = current.map((value, round) => value / (baseline[round] ?? NaN));
