@@ -174,7 +174,7 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
     await open(page, node, `/changes/${await plan(cluster, "ledger-2", 5, {})}`);
     await expect(button(page, "Finalize")).toHaveClass(/button-default/);
     await take(page, "Finalize", false);
-    await expect(page.getByRole("group", { name: "Convert table accounts to shape 2" })).toContainText("Done");
+    await expect(page.getByRole("group", { name: "Convert the rows of table accounts" })).toContainText("Done");
   });
 
   await test.step("each acknowledged transfer was applied once", async () => {

@@ -2,6 +2,7 @@ import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { Badge, Card, Facts, Json, Table } from "../../components";
 import { acceptedVersions, pathOf, type Command, type Manifest } from "./manifest";
+import { Migrations } from "./Migrations";
 
 function Programs({ casts, verb }: { casts?: Command["upcasts"]; verb: string }): ReactNode {
   return casts?.map(({ from, to, program }) => (
@@ -28,6 +29,13 @@ function CommandDetails({ command }: { command: Command }): ReactNode {
   );
 }
 
+type TableDeclaration = NonNullable<Manifest["tables"]>[number];
+
+const SHAPE_COLUMNS = [
+  { header: "Shape", kind: "number", cell: ({ shape }: TableDeclaration) => shape ?? 1 },
+  { header: "Converts shapes", kind: "number", cell: ({ converts }: TableDeclaration) => converts?.join(", ") || "–" },
+] as const;
+
 interface DeclarationsProps {
   manifest: Manifest;
   /** Links to forms, data and streams, which exist only for the active version. */
@@ -37,6 +45,7 @@ interface DeclarationsProps {
 /** Shows a manifest as tables. */
 export function Declarations({ manifest, isActive }: DeclarationsProps): ReactNode {
   const { application, commands = [], queries = [], tables = [], streams = [], moves = [] } = manifest;
+  const hasHistory = Boolean(manifest.migrations?.length) || manifest.baseline != null;
   const differences = manifest.expected_differences ?? [];
   const settings = Object.entries(manifest.config ?? {});
   const link = (name: string, to: string): ReactNode => (isActive ? <Link to={to}>{name}</Link> : name);
@@ -93,11 +102,11 @@ export function Declarations({ manifest, isActive }: DeclarationsProps): ReactNo
           }
           columns={[
             { header: "Name", cell: ({ name }) => link(name, `/data/${application}/${name}`) },
-            { header: "Shape", kind: "number", cell: ({ shape }) => shape ?? 1 },
-            { header: "Converts shapes", kind: "number", cell: ({ converts }) => converts?.join(", ") || "–" },
+            ...(hasHistory ? [] : SHAPE_COLUMNS),
           ]}
         />
       </Card>
+      {hasHistory && <Migrations manifest={manifest} />}
       <Card title="Streams" flush>
         <Table
           label="Streams"

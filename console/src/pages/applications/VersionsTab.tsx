@@ -7,6 +7,7 @@ import { formatCount } from "../../format";
 import { cli } from "../../format/shell";
 import { ChangeBadges } from "../changes/ChangeBadges";
 import { describe, pathOf, type Application, type Version } from "./manifest";
+import { useRevertTargets } from "./reads";
 import { Remainders } from "./Remainders";
 
 type Change = Schemas["ChangeRecord"];
@@ -19,13 +20,17 @@ interface HistoryProps {
 
 function VersionStatus({ application, changes, version }: HistoryProps & { version: Version }): ReactNode {
   const number = version.manifest.version;
+  // Nodes before release 0.5.0 list no targets, and have at most one.
+  const targets =
+    useRevertTargets(application.name)?.map((target) => target.version) ??
+    changes.filter(({ id }) => id === application.reversible).map(({ from }) => from);
   if (number === application.in_force) {
     return <Badge tone="good">Active</Badge>;
   }
   if (changes.some(({ id, to }) => id === application.change && to === number)) {
     return <Badge tone="info">Being deployed</Badge>;
   }
-  if (changes.some(({ id, from }) => id === application.reversible && from === number)) {
+  if (targets.includes(number)) {
     return <Badge tone="info">Revert target</Badge>;
   }
   return <Badge>{version.let_go ? "Retired" : "Inactive"}</Badge>;

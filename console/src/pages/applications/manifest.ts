@@ -6,6 +6,7 @@ import type { Schemas } from "../../api/types";
 export type Application = Schemas["ApplicationInfo"];
 export type Manifest = Schemas["Manifest"];
 export type Version = Schemas["VersionInfo"];
+export type Migration = Schemas["MigrationDeclaration"];
 export type Command = Schemas["CommandSpec"];
 
 /** The path of the installation page. An application's name starts with a letter, so it cannot collide with one. */
@@ -35,13 +36,18 @@ export function plannedManifest(version: Version, internal: Schemas["InternalCom
   const { manifest, moves, config } = version;
   const internalNames = internal.versions[manifest.version] ?? [];
   const indexes = new Map(Object.entries(version.indexes ?? {}));
+  const migrations = internal.migrations?.[manifest.version];
+  // The cluster derives the shapes and moves of a history.
+  const derived = migrations ? { shape: undefined } : {};
   return {
     ...manifest,
     commands: manifest.commands?.map((command) =>
       internalNames.includes(command.name) ? { ...command, internal: true } : command,
     ),
-    tables: manifest.tables?.map((table) => ({ ...table, indexes: indexes.get(table.name) })),
-    moves,
+    tables: manifest.tables?.map((table) => ({ ...table, ...derived, indexes: indexes.get(table.name) })),
+    moves: migrations ? undefined : moves,
+    migrations,
+    baseline: internal.baselines?.[manifest.version],
     config,
     endpoints: internal.endpoints?.[manifest.version],
   };
@@ -78,9 +84,44 @@ function unlessEmpty<T>(items: T[] | undefined): T[] | undefined {
   return items?.length ? items : undefined;
 }
 
+function fields(pointers: string[]): string[] {
+  return pointers.map((pointer) => pointer.replace(/^\/(?!\/)/, ""));
+}
+
+function mapValues<T, U>(
+  object: Record<string, T> | undefined,
+  convert: (value: T) => U,
+): Record<string, U> | undefined {
+  const entries = unlessEmpty(Object.entries(object ?? {}));
+  return entries && Object.fromEntries(entries.map(([key, value]) => [key, convert(value)]));
+}
+
+function normalizeMigration({ name, rows, renames, timers, calls, groups }: Migration): Migration {
+  const sorted = (names?: string[]): string[] | undefined => unlessEmpty([...(names ?? [])].sort());
+  const groupings = (tables: Record<string, string>): Record<string, string> =>
+    mapValues(tables, (grouping) => grouping.replace(/^field:\//, "field:")) ?? {};
+  const parts = {
+    rows: sorted(rows),
+    renames: mapValues(renames, (to) => to),
+    timers: sorted(timers),
+    calls: sorted(calls),
+    groups: unlessEmpty(groups)?.map(({ from, to, reads, changes_keys, aggregates }) => ({
+      from: groupings(from),
+      to: groupings(to),
+      reads: mapValues(reads, fields),
+      changes_keys: changes_keys || undefined,
+      aggregates: mapValues(aggregates, ({ by = [], field, ...rest }) => ({
+        ...rest,
+        by: unlessEmpty(fields(by)),
+        field: fields(field ? [field] : [])[0],
+      })),
+    })),
+  };
+  return { name, ...(sortKeys(parts) as typeof parts) };
+}
+
 /** Returns a manifest in one canonical form, so that a package and a stored version differ only where they mean to. */
 export function normalize(manifest: Manifest): Manifest {
-  const fields = (pointers: string[]): string[] => pointers.map((pointer) => pointer.replace(/^\/(?!\/)/, ""));
   const casts = (all?: Schemas["UpcastSpec"][]): Schemas["UpcastSpec"][] | undefined =>
     unlessEmpty(all)?.map(({ from, to, program }) => ({ from, to, program }));
   return {
@@ -120,6 +161,8 @@ export function normalize(manifest: Manifest): Manifest {
       fields: unlessEmpty(fields(moved ?? [])),
       ...(sortKeys(programs) as typeof programs),
     })),
+    baseline: manifest.baseline ? (sortKeys(manifest.baseline) as Manifest["baseline"]) : undefined,
+    migrations: unlessEmpty(manifest.migrations ?? [])?.map(normalizeMigration),
     expected_differences: unlessEmpty(manifest.expected_differences)?.map(({ at, when }) => ({
       at,
       when: when || undefined,

@@ -19,6 +19,10 @@ export function useInternalCommands(app: string): UseQueryResult<Schemas["Intern
   return useApi("/v1/apps/{app}/internal-commands", { path: { app } }, { pollMs: 5000 });
 }
 
+export function useRevertTargets(app: string): Schemas["RevertTarget"][] | undefined {
+  return useInternalCommands(app).data?.revert_targets;
+}
+
 /** Returns a function that formats an application's number of failed timers, or returns `undefined` if it has none. */
 export function useFailedTimerCount(): (application: string) => string | undefined {
   const all = useStatus().data?.failed_timers;

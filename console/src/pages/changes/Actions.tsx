@@ -35,10 +35,12 @@ function findingsOf(change: Change): string[] {
     if (rows) {
       findings.push(`${rows} that the new version cannot read`);
     }
-    const step = code === "unfit_rows" && /^step (\S+) makes rows read-only/.exec(what)?.[1];
-    if (step) {
+    const [, step, effect] = /^((?:step|migration) \S+) (makes rows read-only|limits the growth)/.exec(what) ?? [];
+    if (code === "unfit_rows" && step) {
       findings.push(
-        `Rows that commands cannot change until finalization, because step ${step} looks them up too often`,
+        effect === "limits the growth"
+          ? `Groups that cannot grow beyond a limit of ${step} until finalization`
+          : `Rows that commands cannot change until finalization, because ${step} looks them up too often`,
       );
     }
   }
@@ -108,6 +110,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
   const partialRows = usePartialRows(change);
   const { upgrade } = change;
   const hasDeadline = change.confirm_by_ms != null;
+  const later = (change.app?.reversible ?? 0) > change.id ? " The later releases are reverted too." : "";
   return (
     <>
       {partialRows.needsApproval && (
@@ -131,7 +134,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
       >
         <p>
           {upgrade
-            ? `Version ${upgrade.from} of ${upgrade.application} becomes active again at a single log entry.`
+            ? `Version ${upgrade.from} of ${upgrade.application} becomes active again at a single log entry.${later}`
             : "The previous TLS settings become active again. Clients that depend on the new settings can no longer connect."}
         </p>
         {upgrade && <RevertPreview change={change.id} fallback={<PartialRowWarnings rows={partialRows} />} />}
@@ -144,7 +147,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
       >
         <p>
           {upgrade
-            ? `Version ${upgrade.to} of ${upgrade.application} stays active, automatic reverts end, and rows of older shapes are converted in the background. To return to the old code later, deploy it as a new version.`
+            ? `${upgrade.application} can no longer be reverted to a version before ${upgrade.to}, and rows of older layouts are converted in the background. To return to the old code later, deploy it as a new version. Undoing a migration requires a new migration.`
             : "The new TLS settings stay active. To restore the previous ones later, plan another change."}
         </p>
         {upgrade && <FinalizePreview change={change.id} />}

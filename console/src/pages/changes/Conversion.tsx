@@ -3,6 +3,7 @@ import { usePermission } from "../../api/permission";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
 import { formatCount, plural } from "../../format";
+import { useRevertTargets } from "../applications/reads";
 import { keyPosition } from "./keyPosition";
 import { Task, type TaskState } from "./Task";
 
@@ -28,24 +29,26 @@ function useFraction({ app, conversion }: ConversionProps): number | undefined {
   return enabled && first != null && last != null ? keyPosition(first, reached, last) : undefined;
 }
 
-function stateOf({ app, conversion }: ConversionProps): TaskState {
+function stateOf({ app, conversion }: ConversionProps, openMigration?: number | null): TaskState {
   if (conversion.done_ms != null) {
     return "done";
   }
-  if (app.removed || app.reversible != null) {
+  if (app.removed || openMigration != null) {
     return "waiting";
   }
   return conversion.paused ? "paused" : "running";
 }
 
 export function Conversion(props: ConversionProps): ReactNode {
-  const { table, to, looked: checked, converted, failed, samples, rows_per_second: rateMax } = props.conversion;
+  const { table, looked: checked, converted, failed, samples, rows_per_second: rateMax } = props.conversion;
   const fraction = useFraction(props);
   const rowsLeft = fraction !== undefined && fraction >= FRACTION_MIN ? checked / fraction - checked : undefined;
-  const state = stateOf(props);
+  const targets = useRevertTargets(props.app.name);
+  const openMigration = targets ? targets.find((target) => target.has_migration)?.change : props.app.reversible;
+  const state = stateOf(props, openMigration);
   return (
     <Task
-      name={`Convert table ${table} to shape ${to}`}
+      name={`Convert the rows of table ${table}`}
       state={state}
       fraction={fraction}
       remainingMs={rowsLeft === undefined ? undefined : (rowsLeft * 1000) / Math.max(1, rateMax)}
@@ -55,7 +58,7 @@ export function Conversion(props: ConversionProps): ReactNode {
       {state === "running" && ` The limit is ${plural(rateMax, "row")} per second.`}
       {state === "running" && fraction !== undefined && " The estimate is based on the keys and that limit."}
       {state === "waiting" &&
-        (props.app.removed ? " The application is removed." : ` Change ${props.app.reversible} can still be reverted.`)}
+        (props.app.removed ? " The application is removed." : ` Change ${openMigration} can still be reverted.`)}
     </Task>
   );
 }

@@ -101,8 +101,8 @@ export function TableWork({ change }: { change: Change }): ReactNode {
           note={move.switched ? "Writes are copied back until the change is finalized." : "New writes are copied too."}
         />
       ))}
-      {planned.map(({ name, shape }) => (
-        <Task key={name} name={`Convert table ${name} to shape ${shape}`} state="waiting">
+      {planned.map(({ name }) => (
+        <Task key={name} name={`Convert the rows of table ${name}`} state="waiting">
           The conversion starts when the change is finalized. Until then, each row is converted when it is read.
         </Task>
       ))}
