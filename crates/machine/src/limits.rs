@@ -252,6 +252,8 @@ pub const TOPIC_UPDATES_MAX: usize = 128;
 pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of finished changes that the catalog retains.
 pub const CHANGES_RETAINED_MAX: usize = 1000;
+/// The maximum number of an application's versions that a revert can restore.
+pub const REVERT_TARGETS_MAX: usize = 10;
 /// The number of an application's most recent versions that stay in the catalog even if they are unused. Older unused
 /// versions are archived.
 pub const RECENT_VERSIONS_RETAINED: usize = 10;

@@ -1,6 +1,6 @@
 //! Debug assertions that hold for every kind of entry.
 
-use crate::{Index, Level, Machine, Output, StateDigest, Stop, TimeMs};
+use crate::{Index, Level, Machine, Output, StateDigest, Stop, TimeMs, limits};
 
 impl Machine {
     /// Asserts the invariants that hold before the entry at `index`:
@@ -19,6 +19,54 @@ impl Machine {
             self.tracking.tables.is_empty() || !self.catalog.journals.is_empty(),
             "tables are tracked only while a journal exists"
         );
+    }
+
+    /// Asserts the invariants of each application's open changes:
+    ///
+    /// - The switched changes form a bounded chain that ends at the active version, and the last one is `reversible`.
+    /// - At most two changes are upcoming.
+    /// - The change that is recorded as a migration is open, and it owns the running moves and steps.
+    pub(super) fn debug_check_releases(&self) {
+        let catalog = &self.catalog;
+        for (name, application) in &catalog.applications {
+            if application.reversible.is_none() && !catalog.migration_changes.contains_key(name) {
+                continue;
+            }
+            let switched = Vec::from_iter(catalog.switched_changes(name));
+            let next = switched.iter().skip(1).map(|(.., upgrade)| upgrade.from);
+            let mut links = switched.iter().zip(next.chain([application.active]));
+            debug_assert!(
+                links.all(|((.., upgrade), next)| Some(upgrade.to) == next),
+                "releases form a chain"
+            );
+            debug_assert!(
+                switched.len() <= limits::REVERT_TARGETS_MAX,
+                "the revert targets are bounded"
+            );
+            debug_assert_eq!(
+                application.reversible,
+                switched.last().map(|(id, ..)| *id),
+                "the newest is reversible"
+            );
+            debug_assert!(
+                catalog.upcoming_changes(name).count() <= 2,
+                "one release at a time passes a backfill"
+            );
+            let migration = catalog.migration_change(name);
+            debug_assert!(
+                migration.is_none_or(|(_, change, _)| !change.stage.is_final()),
+                "a migration is open"
+            );
+            let owners = [
+                catalog.moving(name).map(|it| it.change),
+                catalog.stepping(name).map(|it| it.change),
+            ];
+            let mut owners = owners.into_iter().flatten();
+            debug_assert!(
+                owners.all(|owner| Some(owner) == migration.map(|(id, ..)| id)),
+                "the migration owns the moves and steps"
+            );
+        }
     }
 }
 

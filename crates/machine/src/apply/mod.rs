@@ -43,6 +43,9 @@ impl Machine {
         };
         if let Some(before) = before {
             invariants::Progress::of(self).debug_check(&before, &result);
+            if !matches!(result, Ok(Output::Replies(_)) | Err(_)) {
+                self.debug_check_releases();
+            }
         }
         result
     }

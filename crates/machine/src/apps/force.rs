@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::plan::{forget_contract, store_contract};
-use super::steps::{abort, activate, finalize};
+use super::steps::{abort, activate, finalize_with_earlier};
 use super::{gc, preconditions};
 use crate::tables::indexes;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     Safeguards, Shape, TimeMs, refused,
 };
 
-/// Activates a version without a change, to simulate what would have happened. Ends any running change of the
+/// Activates a version without a change, to simulate what would have happened. Ends the open changes of the
 /// application. Returns the rejections that a normal upgrade would have received, but that do not prevent a simulation.
 pub(crate) fn force(
     catalog: &mut Catalog,
@@ -21,11 +21,11 @@ pub(crate) fn force(
     code: Code,
 ) -> Result<Vec<Decision>, Decision> {
     let (name, to) = (manifest.application.clone(), manifest.version);
-    if let Some((id, ..)) = catalog.upcoming_change(&name) {
+    while let Some((id, ..)) = catalog.upcoming_change(&name) {
         abort(catalog, TimeMs(0), id)?;
     }
-    if let Some((id, ..)) = catalog.running_change(&name) {
-        finalize(catalog, TimeMs(0), id)?;
+    if let Some(id) = catalog.applications.get(&name).and_then(|it| it.reversible) {
+        finalize_with_earlier(catalog, (index, TimeMs(0)), id)?;
     }
     if let Code::Wasm { module, .. } = &code {
         // The module was never uploaded through this log. The caller supplies its bytes.

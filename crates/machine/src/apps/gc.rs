@@ -16,21 +16,17 @@ use crate::{
 };
 
 impl Catalog {
-    /// Returns the application's callable versions: the active one, the old and new versions of a running change, and
+    /// Returns the application's callable versions: the active one, the old and new versions of each open change, and
     /// the versions that convert rows for any of them.
     pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {
         let Some(application) = self.applications.get(name) else {
             return BTreeSet::new();
         };
-        let running = self.running_change(name).map(|(_, _, upgrade)| upgrade);
-        let upcoming = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade);
-        let of_change = running
-            .into_iter()
-            .chain(upcoming)
-            .flat_map(|upgrade| upgrade.from.into_iter().chain([upgrade.to]));
+        let open = || self.open_changes(name).map(|(.., upgrade)| upgrade);
+        let of_change = open().flat_map(|upgrade| upgrade.from.into_iter().chain([upgrade.to]));
         let mut callable: BTreeSet<Version> = application.active.into_iter().chain(of_change).collect();
         let version = |number: &Version| application.versions.get(number);
-        let candidate = upcoming.or(running).and_then(|upgrade| version(&upgrade.to));
+        let candidate = open().next_back().and_then(|upgrade| version(&upgrade.to));
         let readers: Vec<&ApplicationVersion> = callable.iter().filter_map(version).collect();
         for reader in &readers {
             for table in &reader.manifest.tables {
@@ -105,8 +101,8 @@ impl Catalog {
         let is_transform = |name: &str| name == TRANSFORM;
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
         first.into_iter().chain(others).flat_map(move |(name, application)| {
-            let upcoming = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade.to);
-            let is_needed = move |number: Version| upcoming == Some(number) || !self.is_retired(name, number);
+            let upcoming = Vec::from_iter(self.upcoming_changes(name).map(|(.., upgrade)| upgrade.to));
+            let is_needed = move |number: Version| upcoming.contains(&number) || !self.is_retired(name, number);
             let versions = application.versions.iter();
             let needed = versions.filter(move |(number, _)| is_needed(**number));
             needed.map(|(_, version)| version)

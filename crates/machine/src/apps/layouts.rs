@@ -82,7 +82,7 @@ impl<'a> Declared<'a> {
         Ok(later.is_empty() || later != self.fillers(catalog, None))
     }
 
-    /// Returns whether `serving` has this layout. `base` is the last finalized version.
+    /// Returns whether `serving` has this layout. `base` is the version that precedes the open migration.
     fn is_served_by(&self, catalog: &Catalog, serving: &Tables<'_>, base: Version) -> bool {
         let other = Declared {
             manifest: &serving.version.manifest,
@@ -111,10 +111,6 @@ fn load_archived(state: &dyn StateRead, name: &str, version: Version) -> Result<
 }
 
 impl Catalog {
-    fn previous_tables(&self, application: &str) -> Option<Tables<'_>> {
-        Tables::before(self, self.applications.get(application)?.reversible?)
-    }
-
     /// Returns the tables that serve `name` in the expected layout. The active version serves the clients of a version that
     /// this cluster has never stored, and a table that the client's version does not declare.
     pub(crate) fn tables_in_layout<'c>(
@@ -141,13 +137,17 @@ impl Catalog {
         if version == active.version.manifest.version || declared.manifest.table(declared.table).is_none() {
             return Ok(active);
         }
-        let previous = self.previous_tables(application);
-        let base = previous.as_ref().unwrap_or(&active).version.manifest.version;
+        let migration = self
+            .switched_migration(application)
+            .and_then(|(.., upgrade)| upgrade.from);
+        let base = migration.unwrap_or(active.version.manifest.version);
         let exists = !declared.is_superseded(self, state)?;
         if exists && declared.is_served_by(self, &active, base) {
             return Ok(active);
         }
-        let Some(previous) = previous.filter(|it| exists && declared.is_served_by(self, it, base)) else {
+        let targets = self.switched_changes(application).rev();
+        let mut targets = targets.filter_map(|(id, ..)| Tables::before(self, id));
+        let Some(previous) = targets.find(|it| exists && declared.is_served_by(self, it, base)) else {
             let (name, active) = (name.to_owned(), active.version.manifest.version);
             return Err(ReadError::LayoutUnavailable { name, version, active });
         };
@@ -184,13 +184,17 @@ impl Catalog {
             .chain(steps.flat_map(|it| it.to.keys().chain(it.reads.keys())))
     }
 
-    /// Returns whether finalizing a switched upgrade ends the previous layout of `name`, which is `TABLE` or `TABLE/INDEX`.
+    /// Returns whether finalizing a switched upgrade, with the earlier ones, ends a layout of `name`, which is `TABLE` or
+    /// `TABLE/INDEX`.
     #[must_use]
     pub fn ends_layout(&self, upgrade: &Upgrade, name: &str) -> bool {
-        let tables = self
-            .previous_tables(&upgrade.application)
-            .zip(Tables::of(self, &upgrade.application));
-        tables.is_some_and(|(previous, active)| {
+        let Some(active) = Tables::of(self, &upgrade.application) else {
+            return false;
+        };
+        let switched = self.switched_changes(&upgrade.application);
+        let finalized = switched.filter(|(.., earlier)| earlier.from <= upgrade.from);
+        let mut targets = finalized.filter_map(|(id, ..)| Tables::before(self, id));
+        targets.any(|previous| {
             let declared = Declared::new(&previous.version.manifest, previous.contract(), name);
             declared.manifest.table(declared.table).is_some()
                 && !declared.is_served_by(self, &active, declared.manifest.version)

@@ -17,6 +17,7 @@ mod plan;
 mod preconditions;
 mod preview;
 pub(crate) mod rehearsal;
+pub(crate) mod releases;
 pub(crate) mod removal;
 mod replacement;
 pub(crate) mod report;

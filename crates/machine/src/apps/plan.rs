@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::releases::backfill;
 use super::{breaks, history, preconditions};
 use crate::change::lifecycle;
 use crate::{
@@ -11,7 +12,11 @@ use crate::{
 
 /// Plans an upgrade without safeguards, or rejects it.
 pub(crate) fn plan_application(catalog: &mut Catalog, index: Index, time: TimeMs, plan: PlanApplication) -> Decision {
-    plan_with(catalog, index, time, plan, &Safeguards::default())
+    let decision = plan_with(catalog, index, time, plan, &Safeguards::default());
+    if let Decision::Planned(id) = decision {
+        backfill::after_plan(catalog, id);
+    }
+    decision
 }
 
 fn plan_with(
@@ -86,6 +91,7 @@ pub(crate) fn plan_with_safeguards(
             ..SafeguardState::default()
         };
         catalog.safeguard_states.insert(id, safeguard_state);
+        backfill::after_plan(catalog, id);
     }
     decision
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands};
+use super::releases::{Release, admission};
 use super::{history, replacement, row_schemas};
 use crate::manifest::TableSpec;
 use crate::tables::model::remainders::Contents;
@@ -48,7 +49,7 @@ pub(super) const PRECONDITIONS: [Precondition; 13] = [
     },
     Precondition {
         name: "no_other_change",
-        holds: "no other change of the application is in progress",
+        holds: "no other change of the application prevents this one",
         may_be_forced: false,
         check: check_running,
     },
@@ -227,9 +228,12 @@ fn check_manifest(_: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result
 fn check_running(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let name = &plan.manifest.application;
     if safeguards.replace {
-        return replacement::check_open(catalog, name);
+        replacement::check_open(catalog, name)?;
     }
-    match catalog.running_change(name) {
+    if admission::applies_to(catalog, name) {
+        return admission::check(catalog, Release::planned(plan, safeguards));
+    }
+    match catalog.running_change(name).filter(|_| !safeguards.replace) {
         Some((id, change, upgrade)) if change.stage == Stage::Switched && catalog.has(Feature::Replacements) => {
             let reason = format!(
                 "change {id} of {name} to version {} is switched: finalize or revert it first, or replace its version \

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::breaks::{broken_events, dropped_commands, tables_dropped};
 use super::history;
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
+use super::releases::{Release, admission, backfill, targets};
 use crate::tables::moves;
 use crate::tables::remainders::Purpose;
 use crate::tables::steps;
@@ -24,6 +25,8 @@ pub struct Preview {
     pub steps: Vec<PreviewStep>,
     /// The source and target table of each move that copies rows.
     pub moves: Vec<(String, String)>,
+    /// The switched change with a migration that must be finalized before the plan is accepted.
+    pub finalize_first: Option<crate::ChangeId>,
 }
 
 /// The result of a precondition, or a warning for the operator.
@@ -86,6 +89,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
     if let Some(before) = before {
         warn(catalog, before, plan, safeguards, &mut checks);
+        report_open_changes(catalog, Release::planned(plan, safeguards), &mut checks);
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_skipped_moves(catalog, before, plan, safeguards, &mut checks);
@@ -109,6 +113,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     let moves = moved.map(|one| (one.from.clone(), one.to.clone())).collect();
     Preview {
         moves,
+        finalize_first: admission::finalize_first(catalog, Release::planned(plan, safeguards)),
         from: before.map(|before| before.version),
         checks,
         steps: steps(catalog, before, plan, safeguards),
@@ -291,6 +296,21 @@ fn describe_revert_losses(
          fields that version {new} drops{rows}",
         Vec::from_iter(affected).join(", ")
     ))
+}
+
+/// Reports the revert targets that a release ends, and its effect on a running backfill.
+fn report_open_changes(catalog: &Catalog, release: Release<'_>, checks: &mut Vec<Check>) {
+    if !admission::applies_to(catalog, &release.manifest.application) || admission::check(catalog, release).is_err() {
+        return;
+    }
+    checks.extend(backfill::describe(catalog, release).map(|what| warning("backfill", what)));
+    for target in targets::ended(catalog, release) {
+        let mut check = warning("revert_targets", format!("after the switch, {target}"));
+        if target.is_routine() {
+            check.verdict = Verdict::Met;
+        }
+        checks.push(check);
+    }
 }
 
 /// Reports a purge of the application that is incomplete, or may be.
@@ -542,7 +562,8 @@ fn steps(
 
 fn describe_revert(catalog: &Catalog, before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> String {
     if let Some((open, _, upgrade)) = catalog
-        .running_change(&before.application)
+        .switched_changes(&before.application)
+        .next_back()
         .filter(|_| safeguards.replace)
     {
         let old = upgrade.from.unwrap_or_default();

@@ -20,7 +20,9 @@ impl Machine {
         let Some(version) = self.catalog.active_version(&name).map(|it| it.manifest.version) else {
             return refused("unknown_application", self.catalog.no_application(&name).message());
         };
-        if let Some((id, running, upgrade)) = self.catalog.running_change(&name) {
+        // Finalizing the newest release ends all of them.
+        let newest = self.catalog.switched_changes(&name).next_back();
+        if let Some((id, running, upgrade)) = newest.or_else(|| self.catalog.upcoming_change(&name)) {
             return preconditions::change_running(id, running, upgrade);
         }
         if self.catalog.has_open_steps(&name) {

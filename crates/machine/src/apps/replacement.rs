@@ -2,9 +2,10 @@
 //!
 //! A replacement is a second change, from the faulty version to the fix, so it is prepared, blocked and aborted like any
 //! upgrade. It ends at its switch, which makes the fix the new version of the open change. The open change thus keeps
-//! its id and its safeguards, and is always the one that [`Catalog::running_change`] returns.
+//! its id and its safeguards. If several changes are open, the newest one is replaced.
 
 use super::preconditions::{active_manifest, change_running};
+use super::releases::{Release, stack};
 use super::{gc, steps};
 use crate::change::lifecycle;
 use crate::tables::remainders::stores;
@@ -65,19 +66,7 @@ pub(super) fn check_layout(
         return refuse(manifest.table_pointer(name), difference);
     }
     let running = catalog.moving(&manifest.application).map_or(&[][..], |it| &it.moves);
-    let is_declared = |stored: &StoredMove| {
-        let converts =
-            |it: &crate::manifest::TableSpec| it.converts_from(safeguards.contract.as_deref(), stored.from_shape);
-        let due: Vec<_> = running.iter().map(|it| &it.spec).collect();
-        let keeps_shape = (running.iter()).any(|it| it.spec.from == stored.spec.to && it.from_shape == stored.to_shape);
-        let is_exempt = !stored.is_converted && moves::joins_unchanged_table(catalog, &stored.spec, &due, keeps_shape);
-        declared.iter().any(|one| continues(one, &stored.spec))
-            && (is_exempt || manifest.table(&stored.spec.to).is_some_and(converts) == stored.is_converted)
-    };
-    let changed = running
-        .iter()
-        .find(|stored| !is_declared(stored))
-        .map(|stored| &stored.spec);
+    let changed = changed_move(catalog, Release::planned(plan, safeguards));
     let renames = catalog.renames_of(&manifest.application).iter().map(|it| &it.spec);
     let keeps_rename = |spec: &&TableMove| {
         let schema = safeguards.contract.as_ref().and_then(|it| it.row_schemas.get(&spec.to));
@@ -99,9 +88,25 @@ pub(super) fn check_layout(
     )
 }
 
+/// Returns a running move that the release cannot take over.
+pub(super) fn changed_move<'c>(catalog: &'c Catalog, release: Release<'_>) -> Option<&'c TableMove> {
+    let manifest = release.manifest;
+    let running = &catalog.moving(&manifest.application)?.moves;
+    let is_declared = |stored: &StoredMove| {
+        let converts = |it: &crate::manifest::TableSpec| it.converts_from(release.contract, stored.from_shape);
+        let due: Vec<_> = running.iter().map(|it| &it.spec).collect();
+        let keeps_shape = (running.iter()).any(|it| it.spec.from == stored.spec.to && it.from_shape == stored.to_shape);
+        let is_exempt = !stored.is_converted && moves::joins_unchanged_table(catalog, &stored.spec, &due, keeps_shape);
+        release.moves().iter().any(|one| continues(one, &stored.spec))
+            && (is_exempt || manifest.table(&stored.spec.to).is_some_and(converts) == stored.is_converted)
+    };
+    let changed = running.iter().find(|stored| !is_declared(stored));
+    changed.map(|stored| &stored.spec)
+}
+
 /// Returns whether a declared move can take over a running one. The rows are already moved and linked, so only the
 /// program that converts documents back can change.
-fn continues(one: &TableMove, running: &TableMove) -> bool {
+pub(super) fn continues(one: &TableMove, running: &TableMove) -> bool {
     one.has_tables_of(running)
         && one.forward == running.forward
         && one.back.key == running.back.key
@@ -134,7 +139,7 @@ pub(super) fn switch(
     stores::open_shapes(catalog, name);
     checks::background::after_switch(catalog, id, indexes::NONE_EMPTY);
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
-    rescan_reshaped(catalog, open, time);
+    stack::rescan_reshaped(catalog, name, time);
     let from_index = index.next();
     let text = format!("version {to} replaces version {replaced} from entry {from_index} (change {id})");
     catalog.record_event(open, at, ChangeEventKind::Text { text });
@@ -145,30 +150,12 @@ pub(super) fn switch(
     })
 }
 
-/// Rescans the indexes of the tables that a change reshapes, because its replacement may convert rows differently.
-fn rescan_reshaped(catalog: &mut Catalog, open: ChangeId, time: TimeMs) {
-    let reshaped = catalog.upgrade(open).map(|it| stores::reshaped(catalog, it));
-    for index in catalog.indexes.values_mut().flat_map(|it| it.stored.values_mut()) {
-        if reshaped.iter().flatten().any(|table| table.id == index.rows_of) {
-            index.rescan(time);
-        }
-    }
-}
-
-/// Aborts the replacement that is being prepared for the change `open`, if there is one.
-pub(super) fn abandon(catalog: &mut Catalog, at: (Index, TimeMs), open: ChangeId) -> Result<(), Decision> {
-    if let Some(id) = catalog.replacement_of(open) {
-        let event = steps::abort(catalog, at.1, id)?;
-        catalog.record_event_with_reason(id, at, event, &format!("change {open} was reverted"));
-    }
-    Ok(())
-}
-
 impl Catalog {
     /// Returns the replacement that is being prepared for the change `open`.
     fn replacement_of(&self, open: ChangeId) -> Option<ChangeId> {
-        let (id, ..) = self.upcoming_change(&self.upgrade(open)?.application)?;
-        self.is_replacement(id).then_some(id)
+        let name = &self.upgrade(open)?.application;
+        let (id, ..) = self.upcoming_change(name)?;
+        (self.is_replacement(id) && self.applications.get(name)?.reversible == Some(open)).then_some(id)
     }
 
     /// Returns whether a change was planned to replace the new version of another change.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::releases::backfill;
 use crate::tables::{checks, indexes, moves};
 use crate::{
     Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Digest, Feature, Index, NodeId, Readiness, Stage,
@@ -29,6 +30,11 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     let mut blockers = blockers(catalog, id, change, upgrade, now);
     let is_ready = blockers.is_empty();
     let since = change.history.last().map_or(now, |event| event.time);
+    blockers.extend(backfill::blocker(catalog, id).map(|kind| Blocker {
+        node: None,
+        since,
+        kind,
+    }));
     if is_ready {
         let moves = moves::blockers(catalog, id).into_iter();
         let kinds = moves.chain(indexes::blockers(catalog, id));
@@ -126,6 +132,7 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
         let name = change.upgrade().map(|upgrade| upgrade.application.clone());
         catalog.record_event(id, (index, time), what);
         if let Some(name) = name.filter(|_| stage == Stage::Ready) {
+            backfill::after_ready(catalog, (index, time), id);
             indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
         }
     }

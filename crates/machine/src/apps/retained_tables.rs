@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::preconditions;
 use crate::manifest::TableSpec;
+use crate::state::catalog::UpgradeRecord;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::steps::spec::Layout;
 use crate::{
@@ -55,6 +56,14 @@ impl Catalog {
             converts: Vec::new(),
         });
         Some(catalog)
+    }
+
+    /// Returns an open change that may need a retained table.
+    fn change_using(&self, application: &str, table: TableId) -> Option<UpgradeRecord<'_>> {
+        let declares = |(.., upgrade): &UpgradeRecord<'_>| upgrade.tables_before.values().any(|id| *id == table);
+        self.migration_change(application)
+            .or_else(|| self.upcoming_change(application))
+            .or_else(|| self.switched_changes(application).rfind(declares))
     }
 
     /// Returns the most recently active version that declares a table.
@@ -123,7 +132,7 @@ impl Machine {
         let Some(id) = self.catalog.retained_table(application, table) else {
             return Ok(refused("table_not_kept", not_retained(&self.catalog, purge)));
         };
-        if let Some((id, running, upgrade)) = self.catalog.running_change(application) {
+        if let Some((id, running, upgrade)) = self.catalog.change_using(application, id) {
             return Ok(preconditions::change_running(id, running, upgrade));
         }
         crate::tables::remainders::stores::discard(self.catalog_mut(), application, &|store| {

@@ -6,7 +6,9 @@ use crate::tables::model::schema::{Compatibility, compare, find_rename};
 use crate::tables::remainders::fields;
 use crate::tables::steps;
 use crate::tables::{checks, moves};
-use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, TableMove, Version, truncate_middle};
+use crate::{
+    Catalog, Contract, Feature, Manifest, PlanApplication, RowSchema, Safeguards, TableMove, Version, truncate_middle,
+};
 
 /// The length to which a field's pointer is shortened in a message.
 const FIELD_BYTES_MAX: usize = 200;
@@ -30,10 +32,10 @@ fn tables<'p>(
 }
 
 /// Returns the table of `old` whose documents `table` has without any conversion, given the moves between them.
-fn origin<'m>(
+pub(super) fn origin<'m>(
     old: &'m Manifest,
     moved: &[&TableMove],
-    safeguards: &Safeguards,
+    contract: Option<&Contract>,
     table: &TableSpec,
 ) -> Option<&'m TableSpec> {
     let mut moves = moved.iter().filter(|one| one.to == table.name);
@@ -41,7 +43,7 @@ fn origin<'m>(
         return old.table(&table.name).filter(|it| it.shape == table.shape);
     };
     let source = old.table(&one.from)?;
-    let is_converted = table.converts_from(safeguards.contract.as_deref(), source.shape);
+    let is_converted = table.converts_from(contract, source.shape);
     // If a table has several sources, each of them receives only some of its rows.
     (one.is_verbatim() && !is_converted && moves.next().is_none()).then_some(source)
 }
@@ -62,6 +64,8 @@ fn revert_reader<'c>(
             .flat_map(|it| &it.moves)
             .map(|it| &it.spec);
         let running = running.chain(catalog.renames_of(name).iter().map(|it| &it.spec));
+        let is_newest = catalog.switched_migration(name).map(|(id, ..)| id) == application.reversible;
+        let running = running.filter(|_| is_newest);
         // A replacement can have other reverse programs.
         let declared = running.filter_map(|one| safeguards.moves().iter().find(|it| it.has_tables_of(one)));
         (catalog.upgrade(application.reversible?)?.from?, declared.collect())
@@ -72,7 +76,7 @@ fn revert_reader<'c>(
         )
     };
     let old = &application.versions.get(&target)?.manifest;
-    Some((target, origin(old, &moved, safeguards, table)?))
+    Some((target, origin(old, &moved, safeguards.contract.as_deref(), table)?))
 }
 
 fn describe_field(field: &str) -> String {
@@ -82,7 +86,7 @@ fn describe_field(field: &str) -> String {
     }
 }
 
-fn incompatibility(writer: &RowSchema, reader: &RowSchema) -> Option<String> {
+pub(super) fn incompatibility(writer: &RowSchema, reader: &RowSchema) -> Option<String> {
     match compare(writer.parsed(), reader.parsed()) {
         Compatibility::Incompatible { field, reason } => Some(format!("{}: {reason}", describe_field(&field))),
         Compatibility::Compatible | Compatibility::Undecidable { .. } => None,
@@ -144,7 +148,10 @@ pub(super) fn warnings(catalog: &Catalog, plan: &PlanApplication, safeguards: &S
         };
         let new = (plan.manifest.version, schema);
         let active = active_manifest(catalog, plan)?;
-        let active = (active.version, origin(active, &moved, safeguards, table)?);
+        let active = (
+            active.version,
+            origin(active, &moved, safeguards.contract.as_deref(), table)?,
+        );
         warning(&table.name, side(active), new, true).or_else(|| {
             let old = revert_reader(catalog, plan, safeguards, table)?;
             warning(&table.name, new, side(old), false).or_else(|| rename_warning(&table.name, side(old), new))
@@ -205,7 +212,13 @@ pub(super) fn describe_check(catalog: &Catalog, plan: &PlanApplication, safeguar
             return schema.is_some();
         }
         catalog.table_of(name, active.version, &table.name).is_some()
-            && checks::needs_check(catalog, name, active.version, table, safeguards.contract.as_deref())
+            && checks::needs_check(
+                catalog,
+                name,
+                (active.version, plan.manifest.version),
+                table,
+                safeguards.contract.as_deref(),
+            )
     });
     let tables: Vec<&str> = checked.map(|table| table.name.as_str()).collect();
     let tables = (!tables.is_empty()).then(|| tables.join(", "))?;

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use super::model::rehearsal;
 use super::plan::forget_contract;
+use super::releases::stack;
 use super::{conversion, gc, replacement, report};
 use crate::change::lifecycle;
 use crate::tables::moves::{applied, partial};
-use crate::tables::remainders::stores;
+use crate::tables::remainders::{fields, stores};
 use crate::tables::steps;
 use crate::tables::{checks, indexes};
 use crate::{
@@ -25,8 +26,8 @@ pub(crate) fn perform_step(
 ) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Switch => switch(catalog, index, time, id),
-        Step::Finalize => finalize(catalog, time, id),
-        Step::Revert => partial::require_approval(catalog, id).and_then(|()| revert(catalog, index, time, id)),
+        Step::Finalize => finalize_with_earlier(catalog, (index, time), id),
+        Step::Revert => revert_with_later(catalog, (index, time), id),
         Step::Abort => abort(catalog, time, id),
         Step::Confirm => lifecycle::confirm(catalog, id),
         Step::Approve => approve(catalog, id),
@@ -54,18 +55,26 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
             format!("change {id} refers to a version that no longer exists"),
         )
     };
-    let upgrade = catalog.upgrade(id).ok_or_else(missing)?.clone();
-    let (name, from, to) = (&upgrade.application, &upgrade.from, &upgrade.to);
-    if let Some(open) = catalog
-        .applications
-        .get(name)
-        .and_then(|it| it.reversible)
-        .filter(|_| catalog.is_replacement(id))
-    {
-        return replacement::switch(catalog, (index, time), id, open).ok_or_else(missing);
+    let name = catalog.upgrade(id).ok_or_else(missing)?.application.clone();
+    let has_ended_targets = stack::end_targets(catalog, (index, time), id);
+    let newest = catalog.applications.get(&name).and_then(|it| it.reversible);
+    let event = match newest.filter(|_| catalog.is_replacement(id)) {
+        Some(open) => replacement::switch(catalog, (index, time), id, open),
+        None => switch_upgrade(catalog, (index, time), id),
+    };
+    if has_ended_targets {
+        fields::remove_covered(catalog, &name);
     }
+    event.ok_or_else(missing)
+}
+
+/// Activates the version of a change that is not a replacement.
+fn switch_upgrade(catalog: &mut Catalog, (index, time): (Index, TimeMs), id: ChangeId) -> Option<ChangeEventKind> {
+    let upgrade = catalog.upgrade(id)?.clone();
+    let (name, from, to) = (&upgrade.application, &upgrade.from, &upgrade.to);
     let table_next = catalog.table_next;
-    let tables_before = activate(catalog, name, index, *to).ok_or_else(missing)?;
+    let tables_before = activate(catalog, name, index, *to)?;
+    stack::follow_active_version(catalog, name, time);
     // An installation has no previous version to revert to.
     let ends_here = upgrade.finalize || from.is_none();
     if let Some(change) = catalog.changes.get_mut(&id) {
@@ -75,8 +84,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
             upgrade.tables_before = tables_before;
         }
     }
-    let application = catalog.applications.get_mut(name).ok_or_else(missing)?;
-    application.reversible = (!ends_here).then_some(id);
+    catalog.applications.get_mut(name)?.reversible = (!ends_here).then_some(id);
     catalog.removed.remove(name);
     gc::unretire(catalog, name, *to);
     if let Some(safeguard_state) = catalog.safeguard_states.get_mut(&id).filter(|_| !ends_here) {
@@ -86,18 +94,19 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     lifecycle::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
     if ends_here {
-        applied::record_final(catalog, name, *to);
+        catalog.forget_migration(id);
+        applied::record_final(catalog, name, id, *to);
         steps::detached::perform(catalog, name, (id, time), *to);
     }
     checks::background::after_switch(catalog, id, table_next);
     indexes::settle(catalog, name, time, table_next);
     if ends_here {
-        stores::close_shapes(catalog, &upgrade_of(catalog, id)?);
+        stores::close_shapes(catalog, &catalog.upgrade(id)?.clone());
         conversion::begin(catalog, time, name, *from);
     } else {
         stores::open_shapes(catalog, name);
     }
-    Ok(ChangeEventKind::Switched {
+    Some(ChangeEventKind::Switched {
         to: *to,
         from_index: index.next(),
         finalized: ends_here,
@@ -113,7 +122,7 @@ pub(super) fn activate(
 ) -> Option<BTreeMap<String, TableId>> {
     let application = catalog.applications.get(name)?;
     let tables = application.versions.get(&to)?.manifest.tables.iter();
-    let moved = tables.filter_map(|table| Some((table.name.clone(), catalog.moved_to(name, &table.name)?)));
+    let moved = tables.filter_map(|table| Some((table.name.clone(), catalog.moved_to(name, to, &table.name)?)));
     let moved: Vec<(String, TableId)> = moved.collect();
     let application = catalog.applications.get_mut(name)?;
     let manifest = &application.versions.get(&to)?.manifest;
@@ -177,29 +186,82 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
 fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
     let name = &catalog.upgrade(id)?.application;
     let moving = catalog.moving(name).filter(|moving| !moving.approved)?;
+    let is_own = moving.change == id || !catalog.has(Feature::StackedReleases);
     let has_failed = moving.moves.iter().any(|one| one.failed > 0);
-    has_failed.then(|| name.clone())
+    (is_own && has_failed).then(|| name.clone())
 }
 
-pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+/// Returns the switched changes of the application to which the change `id` belongs, oldest first.
+fn stack_of(catalog: &Catalog, id: ChangeId) -> Result<Vec<ChangeId>, Decision> {
+    let name = upgrade_of(catalog, id)?.application;
+    Ok(catalog.switched_changes(&name).map(|(id, ..)| id).collect())
+}
+
+/// Finalizes a change and the earlier ones, which could not be reverted without it.
+pub(super) fn finalize_with_earlier(
+    catalog: &mut Catalog,
+    at: (Index, TimeMs),
+    id: ChangeId,
+) -> Result<ChangeEventKind, Decision> {
     if let Some(reason) = catalog.finalize_obstacle(id) {
         return Err(refused("step_refused", reason));
     }
+    for earlier in stack_of(catalog, id)?.into_iter().filter(|earlier| *earlier < id) {
+        let event = finalize(catalog, at.1, earlier)?;
+        catalog.record_event_with_reason(earlier, at, event, &format!("change {id} was finalized"));
+    }
+    finalize(catalog, at.1, id)
+}
+
+/// Finalizes the oldest switched change.
+fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     lifecycle::end(catalog, id, Stage::Finalized);
     let upgrade = upgrade_of(catalog, id)?;
     let name = &upgrade.application;
-    if let Some(application) = catalog.applications.get_mut(name) {
-        application.reversible = None;
-    }
-    applied::record_final(catalog, name, upgrade.to);
+    catalog.update_reversible(name);
+    applied::record_final(catalog, name, id, upgrade.to);
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
     stores::close_shapes(catalog, &upgrade);
-    conversion::begin(catalog, time, name, upgrade.from);
+    stores::reopen(catalog, name);
+    if catalog.switched_migration(name).is_none() {
+        conversion::begin(catalog, time, name, upgrade.from);
+    }
     Ok(ChangeEventKind::Finalized { to: upgrade.to })
 }
 
+/// Reverts a change and the later ones, which are based on it.
+fn revert_with_later(catalog: &mut Catalog, at: (Index, TimeMs), id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    let name = upgrade_of(catalog, id)?.application;
+    let later = Vec::from_iter(stack_of(catalog, id)?.into_iter().filter(|later| *later > id));
+    for reverted in later.iter().chain([&id]) {
+        partial::require_approval(catalog, *reverted)?;
+    }
+    for later in later.into_iter().rev() {
+        let event = revert(catalog, at.0, at.1, later)?;
+        catalog.record_event_with_reason(later, at, event, &format!("change {id} was reverted"));
+        // The restored version applies no entry.
+        if let Some(application) = catalog.applications.get_mut(&name) {
+            application.history.pop();
+        }
+    }
+    revert(catalog, at.0, at.1, id)
+}
+
+/// Aborts the upcoming changes that are based on the version of the change `id`, which is being reverted.
+fn abort_dependents(catalog: &mut Catalog, at: (Index, TimeMs), id: ChangeId) -> Result<(), Decision> {
+    let reverted = upgrade_of(catalog, id)?;
+    let upcoming = catalog.upcoming_changes(&reverted.application).rev();
+    let dependents = upcoming.filter(|(.., upgrade)| upgrade.from > reverted.from);
+    for dependent in Vec::from_iter(dependents.map(|(id, ..)| id)) {
+        let event = abort(catalog, at.1, dependent)?;
+        catalog.record_event_with_reason(dependent, at, event, &format!("change {id} was reverted"));
+    }
+    Ok(())
+}
+
+/// Reverts the newest switched change.
 fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
-    replacement::abandon(catalog, (index, time), id)?;
+    abort_dependents(catalog, (index, time), id)?;
     if let Some(problem) = partial::describe(catalog, id) {
         let text = format!("warning: the revert restores partial documents: {problem}");
         catalog.record_event(id, (index, time), ChangeEventKind::Text { text });
@@ -213,8 +275,8 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     };
     application.active = Some(from);
     let mut gone = std::mem::replace(&mut application.tables, tables);
-    application.reversible = None;
     application.history.push((index, from));
+    catalog.update_reversible(&name);
     catalog.rebind_feeds(&name, index);
     // The target tables of moves need not be retained, because all of their rows were propagated back.
     gone.retain(|_, id| !catalog.is_filled_table(&name, *id));
@@ -223,7 +285,11 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         // At level 1, this is the only record of the tables that only the reverted version declared.
         upgrade.tables_before.extend(gone);
     }
-    applied::record_revert(catalog, &name);
+    applied::record_revert(catalog, &name, id);
+    stack::follow_active_version(catalog, &name, time);
+    if catalog.switched_migration(&name).is_some() {
+        stores::open_shapes(catalog, &name);
+    }
     conversion::restart_after_revert(catalog, time, &name, reverted);
     checks::background::after_revert(catalog, &name, id, reverted);
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);

@@ -54,6 +54,7 @@ pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
     }
     end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
+    catalog.forget_migration(id);
     if let Some(change) = catalog.changes.get_mut(&id) {
         change.stage = stage;
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    ApplicationVersion, Catalog, Cause, ChangeId, Contract, Indexes, Misuse, RowCheck, RunningMoves, Shape, TableId,
-    Upgrade, Version,
+    ApplicationVersion, Catalog, Cause, ChangeId, Contract, Feature, Indexes, Misuse, RowCheck, RunningMoves, Shape,
+    Stage, TableId, Upgrade, Version,
 };
 
 /// An application's tables as seen by one version, normally the active one.
@@ -12,7 +12,7 @@ pub(crate) struct Tables<'a> {
     pub(crate) version: &'a ApplicationVersion,
     pub(crate) catalog: &'a Catalog,
     ids: &'a BTreeMap<String, TableId>,
-    /// The previous version, while the upgrade can be reverted. Every write must be convertible to its shapes.
+    /// The version that precedes the open migration. Every write must be convertible to its layout.
     pub(crate) before: Option<&'a ApplicationVersion>,
     /// The version being tested, if any. It may convert rows although it has never been active.
     pub(crate) candidate: Option<&'a ApplicationVersion>,
@@ -25,7 +25,7 @@ impl<'a> Tables<'a> {
         let version = application.versions.get(&application.active?)?;
         let before = application
             .reversible
-            .and_then(|change| catalog.upgrade(change)?.from)
+            .and_then(|_| catalog.switched_migration(name)?.2.from)
             .and_then(|from| application.versions.get(&from));
         Some(Tables {
             version,
@@ -41,11 +41,13 @@ impl<'a> Tables<'a> {
         let upgrade = catalog.upgrade(change)?;
         let application = catalog.applications.get(&upgrade.application)?;
         let version = application.versions.get(&upgrade.from?)?;
+        let migration = catalog.switched_migration(&upgrade.application);
+        let earlier = migration.filter(|(id, ..)| *id < change);
         Some(Tables {
             version,
             catalog,
             ids: &upgrade.tables_before,
-            before: None,
+            before: earlier.and_then(|(.., earlier)| application.versions.get(&earlier.from?)),
             candidate: None,
         })
     }
@@ -59,9 +61,11 @@ impl<'a> Tables<'a> {
     ) -> Option<Tables<'a>> {
         let application = catalog.applications.get(&upgrade.application)?;
         let version = application.versions.get(&upgrade.to)?;
-        // A replacement keeps the revert target of the open change.
-        let open = application.reversible.and_then(|open| catalog.upgrade(open));
-        let from = open.unwrap_or(upgrade).from.filter(|_| !upgrade.finalize);
+        // The migration belongs to this upgrade or to a switched one, unless this upgrade passes it.
+        let migration = catalog
+            .migration_change(&upgrade.application)
+            .filter(|(_, change, migration)| change.stage == Stage::Switched || migration.to == upgrade.to);
+        let from = migration.and_then(|(.., it)| it.from).filter(|_| !upgrade.finalize);
         Some(Tables {
             version,
             catalog,
@@ -103,6 +107,27 @@ impl<'a> Tables<'a> {
         application.versions.get(&version)
     }
 
+    /// Returns the versions that a revert of this version could restore, if releases are stacked. This examines every
+    /// retained change.
+    pub(crate) fn revert_targets(&self) -> impl Iterator<Item = &'a ApplicationVersion> {
+        let (catalog, manifest) = (self.catalog, &self.version.manifest);
+        let is_final = |_| {
+            catalog
+                .upcoming_change(&manifest.application)
+                .is_some_and(|(.., it)| it.finalize)
+        };
+        let has_targets = catalog.has(Feature::StackedReleases) && !self.candidate.is_some_and(is_final);
+        let application = catalog.applications.get(&manifest.application).filter(|_| has_targets);
+        application.into_iter().flat_map(move |application| {
+            let switched = catalog.switched_changes(&manifest.application);
+            let numbers = switched
+                .filter_map(|(.., upgrade)| upgrade.from)
+                .chain(application.active);
+            let earlier = numbers.filter(|number| *number < manifest.version);
+            earlier.filter_map(|number| application.versions.get(&number))
+        })
+    }
+
     pub(crate) fn id(&self, name: &str) -> Option<TableId> {
         self.ids.get(name).copied()
     }
@@ -139,7 +164,7 @@ impl<'a> Tables<'a> {
     /// Returns whether writes are propagated back to the previous version, instead of forward to an upcoming one.
     pub(crate) fn propagates_back(&self, moving: &RunningMoves) -> bool {
         // A candidate that is tested before its switch must behave as it would after the switch.
-        moving.switched || self.candidate.is_some()
+        moving.switched || self.candidate.is_some_and(|it| it.manifest.version == moving.to)
     }
 
     /// Returns whether a move propagates this table's rows to another table.

@@ -33,7 +33,7 @@ impl Catalog {
 
     /// Records the earliest source entry of a page that arrives while an upgrade is open here.
     pub(super) fn observe_page(&mut self, id: ChangeId, application: &str, page: &SourcePage) {
-        let upgrade = self.applications.get(application).and_then(|it| it.reversible);
+        let upgrade = self.migration_or_newest(application).map(|(id, ..)| id);
         let has_scanned_rows = page.tables.iter().flatten().any(|table| !table.rows.is_empty());
         let first = has_scanned_rows
             .then_some(Index(0))

@@ -130,10 +130,7 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
         return Err(("event_version_unserved", reason));
     }
     let name = stream.split('.').next().unwrap_or_default();
-    let mut changes = catalog
-        .running_change(name)
-        .into_iter()
-        .chain(catalog.upcoming_change(name));
+    let mut changes = catalog.open_changes(name);
     changes.try_for_each(|change| check_pin_during(catalog, change, stream, version))
 }
 

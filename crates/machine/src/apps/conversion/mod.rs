@@ -1,4 +1,4 @@
-//! Background conversion of rows to the current shape, which runs in batches once an upgrade can no longer be reverted.
+//! Background conversion of rows to the current shape, which runs in batches once a migration can no longer be reverted.
 //!
 //! A switch never waits for it, because rows are also converted when they are read. It ensures that old shapes
 //! eventually disappear, so that reverted versions can be retired.
@@ -135,7 +135,7 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, time: TimeMs, request
 #[must_use]
 pub fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<ConvertRows> {
     let application = catalog.applications.get(name)?;
-    if application.reversible.is_some() {
+    if catalog.switched_migration(name).is_some() {
         return None;
     }
     let manifest = &application.versions.get(&application.active?)?.manifest;

@@ -67,7 +67,12 @@ pub fn add_renames(catalog: &Catalog, manifest: &Manifest, safeguards: &mut Safe
         back: Direction::default(),
     });
     let mut moves = Vec::from_iter(renames);
-    if replace && let Some(active) = catalog.active_contract(name).filter(|it| !it.history.is_empty()) {
+    // A replacement or a later release continues the renames of the open migration.
+    let is_continued = replace
+        || catalog
+            .switched_migration(name)
+            .is_some_and(|(id, ..)| catalog.has_moves_of(name, id));
+    if is_continued && let Some(active) = catalog.active_contract(name).filter(|it| !it.history.is_empty()) {
         moves.extend(active.moves.iter().cloned());
     }
     contract.moves = moves;

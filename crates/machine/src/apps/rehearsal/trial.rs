@@ -175,7 +175,7 @@ fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>
     let names = version.into_iter().flat_map(|version| &version.manifest.tables);
     let ids = names.zip(0..).map(|(table, position)| {
         let retained = || catalog.retained_table(&upgrade.application, &table.name);
-        let moved = catalog.moved_to(&upgrade.application, &table.name);
+        let moved = catalog.moved_to(&upgrade.application, upgrade.to, &table.name);
         let known = moved.or_else(|| tables.id(&table.name)).or_else(retained);
         (
             table.name.clone(),
@@ -192,12 +192,12 @@ fn previous_name<'c>(
     id: crate::TableId,
     name: Option<&'c str>,
 ) -> Option<&'c str> {
-    // A replacement is compared with a version that already uses the target tables.
-    if catalog
-        .applications
-        .get(application)
-        .is_none_or(|it| it.reversible.is_some())
-    {
+    // Unless the rehearsed change performs the migration, both versions use the same tables.
+    let [migration, rehearsed] = [
+        catalog.migration_change(application),
+        catalog.upcoming_change(application),
+    ];
+    if migration.map(|(id, ..)| id) != rehearsed.map(|(id, ..)| id) {
         return name;
     }
     let renamed = catalog

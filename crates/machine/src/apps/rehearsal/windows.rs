@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::apps::releases::backfill;
 use crate::tables::{indexes, moves};
 use crate::{
     Aspect, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Findings, Index, NodeId, OpenWindow,
@@ -17,7 +18,9 @@ const NODES: usize = 2;
 #[must_use]
 pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<OpenWindow> {
     let change = catalog.changes.get(&id).filter(|change| change.stage == Stage::Ready)?;
-    let plan = catalog.rehearsal_plan(id)?;
+    let plan = catalog
+        .rehearsal_plan(id)
+        .filter(|_| backfill::blocker(catalog, id).is_none())?;
     let nothing = Rehearsal::default();
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
     // Index backfills and moves must finish first, or the new version's lookups would miss rows.
@@ -73,7 +76,7 @@ pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, ope
         return refused("unknown_change", format!("change {id} does not exist"));
     };
     let stage = change.stage;
-    if stage != Stage::Ready || catalog.rehearsal_plan(id).is_none() {
+    if stage != Stage::Ready || catalog.rehearsal_plan(id).is_none() || backfill::blocker(catalog, id).is_some() {
         let reason = format!("change {id} cannot be rehearsed now: it is {}", stage.name());
         return refused("no_rehearsal", reason);
     }

@@ -49,7 +49,9 @@ pub fn verify_rows(
     for table in &candidate.version.manifest.tables {
         let old = now.version.manifest.table(&table.name).map(|old| old.shape);
         // Moved rows are checked by the move itself.
-        let has_moved = catalog.moved_to(&upgrade.application, &table.name).is_some();
+        let has_moved = catalog
+            .moved_to(&upgrade.application, upgrade.to, &table.name)
+            .is_some();
         let Some(table_id) = ids.get(&table.name).filter(|_| !has_moved) else {
             continue;
         };

@@ -228,6 +228,8 @@ features! {
     PreviousSchemas 5 "a revert can restore rows that the previous version cannot read, without a warning";
     /// Principals that hold few idempotency keys may use a reserve beyond the limit.
     KeyReserve 5 "one principal can use all the space for idempotency keys";
+    /// A release without a migration can be deployed while earlier ones are revertible, and during a backfill.
+    StackedReleases 5 "an upgrade must be finalized, and so loses its revert, before the next one can begin";
 }
 
 #[cfg(test)]

@@ -130,6 +130,9 @@ fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithou
             crate::tables::checks::begin_missing(catalog, &name);
         }
     }
+    if level == Feature::StackedReleases.level() {
+        crate::apps::releases::migrations::record_open(catalog);
+    }
     let what = ChangeEventKind::LevelRaised {
         level,
         from_index: index.next(),

@@ -92,6 +92,12 @@ pub enum BlockerKind {
         /// The check's progress.
         pending: PendingCheck,
     },
+    /// A later release has passed the change, whose version would undo it.
+    Passed {
+        change: ChangeId,
+        /// The version of that release, which is upcoming or active.
+        by: Version,
+    },
     /// A table has not received all rows from the source cluster.
     Arrival {
         /// The copy's progress.
@@ -177,6 +183,7 @@ impl BlockerKind {
             BlockerKind::Moved { .. } | BlockerKind::Step { .. } => "moved_rows",
             BlockerKind::Check { pending } if pending.failed > 0 => "unfit_rows",
             BlockerKind::Check { .. } => "checked_rows",
+            BlockerKind::Passed { .. } => "passed",
             BlockerKind::Arrival { pending } if pending.stuck.is_some() => "unfit_rows",
             BlockerKind::Arrival { .. } | BlockerKind::Source { .. } => "arriving_rows",
             BlockerKind::OtherCluster { .. } => "other_cluster",
@@ -252,6 +259,14 @@ fn unsecured(formatter: &mut fmt::Formatter<'_>, change: ChangeId, node: &NamedN
     }
 }
 
+fn passed(formatter: &mut fmt::Formatter<'_>, change: ChangeId, by: Version) -> fmt::Result {
+    write!(
+        formatter,
+        "version {by} was released during the backfill, and the switch would undo it: deploy a later version with the \
+         same migrations and indexes, which takes the backfill over, or run `seachange change abort {change}`"
+    )
+}
+
 fn write_unreported(
     formatter: &mut fmt::Formatter<'_>,
     node: &NamedNode,
@@ -324,6 +339,7 @@ impl fmt::Display for BlockerKind {
             BlockerKind::Moved { pending } => pending.fmt(formatter),
             BlockerKind::Step { pending } => pending.fmt(formatter),
             BlockerKind::Check { pending } => pending.fmt(formatter),
+            BlockerKind::Passed { change, by } => passed(formatter, *change, *by),
             BlockerKind::Arrival { pending } => pending.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
             BlockerKind::Secured { change, node, reason } => unsecured(formatter, *change, node, reason),

@@ -343,7 +343,7 @@ fn reader_of<'a>(buffer: &RowBuffer<'a>, table: &str, shape: Shape) -> Option<&'
     versions.find(|version| version.manifest.table(table).is_some_and(|spec| spec.shape == shape))
 }
 
-/// Returns whether an index is enforced for the running version, because that version or its revert target declares
+/// Returns whether an index is enforced for the running version, because that version or a revert target declares
 /// it. Indexes of other versions, such as an upcoming one, never make a command fail.
 fn is_enforced(buffer: &RowBuffer<'_>, index: &StoredIndex) -> bool {
     let tables = buffer.tables;
@@ -366,5 +366,7 @@ fn is_enforced(buffer: &RowBuffer<'_>, index: &StoredIndex) -> bool {
             && tables.catalog.inactive_table(name, table) == Some(index.rows_of)
             && index.pending_change.is_none()
     };
-    std::iter::once(tables.version).chain(tables.before).any(declares) || is_revert_target()
+    std::iter::once(tables.version).chain(tables.before).any(declares)
+        || is_revert_target()
+        || (index.pending_change.is_none() && tables.revert_targets().any(declares))
 }

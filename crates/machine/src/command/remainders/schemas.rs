@@ -57,7 +57,7 @@ impl Remainders {
             .stores()
             .iter()
             .any(|it| it.is_marker() && it.rows_of() == Some(from.id))
-            && let Some((.., upgrade)) = buffer.tables.catalog.running_change(buffer.application())
+            && let Some((.., upgrade)) = buffer.tables.catalog.migration_change(buffer.application())
             && let Some((source, target)) = buffer.row(from.id, from.key)?.zip(buffer.row(to.id, to.key)?)
         {
             // In a split, the main part receives these fields, whichever part stores the displaced values.
@@ -124,6 +124,18 @@ impl Remainders {
         new: &RowSchema,
     ) -> Result<Vec<Item>, Misuse> {
         let (_, shape) = buffer.tables.find(at.table)?;
+        self.dropped_fields_in(buffer, at, row, shape, (old, new))
+    }
+
+    /// Like [`Remainders::dropped_fields`], for schemas of `shape`.
+    pub(crate) fn dropped_fields_in(
+        &mut self,
+        buffer: &mut RowBuffer<'_>,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+        (old, new): (&RowSchema, &RowSchema),
+    ) -> Result<Vec<Item>, Misuse> {
         let document = self.in_shape(buffer, at, row, shape)?;
         let foreign = undeclared_fields(old.parsed(), &document).into_iter().flatten();
         let foreign: BTreeSet<String> = foreign.map(|item| item.pointer).collect();

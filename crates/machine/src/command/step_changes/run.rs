@@ -96,12 +96,10 @@ impl<'a> Run<'a> {
 /// Returns the running steps in order, followed by the reverted ones.
 pub(crate) fn step_runs<'a>(buffer: &RowBuffer<'a>) -> impl Iterator<Item = Run<'a>> + use<'a> {
     let (stores, open) = (buffer.stores(), buffer.tables.catalog.open_steps(buffer.application()));
-    let writer = buffer
-        .tables
-        .candidate
-        .is_none()
-        .then_some(buffer.tables.version.manifest.version);
     let tables = buffer.tables;
+    // The previous version of a stacked release still has the migration's new layout, and converts it back.
+    let is_old = tables.candidate.is_none() && tables.before.is_none();
+    let writer = is_old.then_some(tables.version.manifest.version);
     let conversion = move |step: &BoundStep| {
         let contract = is_derived(&step.spec.name).then(|| tables.contract_of(step.version))?;
         contract?.history.conversion(&step.spec.name)

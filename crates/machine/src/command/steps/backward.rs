@@ -344,7 +344,7 @@ impl<'a> Steps<'_, 'a> {
     pub(super) fn check_old_schema(&self, name: &Name, value: &Value) -> Result<(), String> {
         let catalog = self.tables.catalog;
         let upgrade = catalog
-            .running_change(self.buffer.application())
+            .migration_change(self.buffer.application())
             .map(|(.., it)| it)
             .filter(|it| !it.finalize);
         let schema = upgrade.and_then(|it| catalog.row_schema(self.buffer.application(), it.from?, &name.0));

@@ -83,12 +83,14 @@ impl<'a> Steps<'_, 'a> {
         })
     }
 
-    /// Returns the version whose functions run. The rehearsal of a replacement uses the replacement's.
+    /// Returns the version whose functions run. After the switch, that is the writer, also if it is being rehearsed or
+    /// restored by an automatic revert.
     fn code_version(&self, run: Run<'a>) -> crate::Version {
-        run.running
-            .and(self.tables.candidate)
-            .filter(|_| run.spec().action.is_none())
-            .map_or(run.bound.version, |it| it.manifest.version)
+        if run.running.is_some_and(|it| it.switched) && run.spec().action.is_none() {
+            self.tables.version.manifest.version
+        } else {
+            run.bound.version
+        }
     }
 
     fn call_program(&mut self, run: Run<'a>, program: &str, input: &[u8]) -> Result<Returned, StepError> {

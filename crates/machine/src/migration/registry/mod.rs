@@ -270,6 +270,7 @@ fields!(Catalog {
     recorded_moves: [Changes],
     steps: [Changes],
     renames: [Changes],
+    migration_changes: [Changes],
     precopy: [Migrations],
     kafka_import: [Migrations],
     random_secret: [Applications],

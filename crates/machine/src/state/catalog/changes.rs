@@ -4,7 +4,7 @@ use super::Catalog;
 use crate::change::model::history::TextEvent;
 use crate::{
     Change, ChangeEvent, ChangeEventKind, ChangeId, Feature, Index, Migration, NamedNode, NodeId, Raise, Serving,
-    Stage, Subject, TimeMs, Upgrade,
+    Subject, TimeMs, Upgrade,
 };
 
 impl Catalog {
@@ -79,23 +79,6 @@ impl Catalog {
     #[must_use]
     pub fn upgrade(&self, id: ChangeId) -> Option<&Upgrade> {
         self.changes.get(&id)?.upgrade()
-    }
-
-    /// Returns the application's change that has not switched yet. This is the running change or its replacement.
-    #[must_use]
-    pub fn upcoming_change(&self, application: &str) -> Option<(ChangeId, &Change, &Upgrade)> {
-        self.upgrades().rfind(|(_, change, upgrade)| {
-            matches!(change.stage, Stage::Preparing | Stage::Ready) && upgrade.application == application
-        })
-    }
-
-    /// Returns the application's running change, if any. While a replacement is being prepared, this is the open change.
-    #[must_use]
-    pub fn running_change(&self, application: &str) -> Option<(ChangeId, &Change, &Upgrade)> {
-        let is_running = |(_, change, upgrade): &(_, &Change, &Upgrade)| {
-            upgrade.application == application && !change.stage.is_final()
-        };
-        self.upgrades().find(is_running)
     }
 
     /// Returns the running migrations.

@@ -128,6 +128,7 @@ const PARTS: &[Part] = &[
     field!(partly_purged),
     field!(deferred_proposers),
     contract_field!(history),
+    field!(migration_changes),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -5,7 +5,7 @@ use crate::security::model::access::DOCUMENTS_ABOUT;
 use crate::tables::model::remainders::Store;
 use crate::tables::model::steps::spec::Layout;
 use crate::{
-    Action, Caller, Contract, DOCUMENTS, Feature, Right, RowChecks, RunningMoves, RunningSteps, Shape, Stage,
+    Action, Caller, ChangeId, Contract, DOCUMENTS, Feature, Right, RowChecks, RunningMoves, RunningSteps, Shape, Stage,
     StoredIndex, TRANSFORM, TableId, TableStep, Version,
 };
 
@@ -159,7 +159,8 @@ impl Catalog {
             .stored
             .values()
             .filter(is_new)
-            .find_map(|index| index.pending_change)?;
+            .filter_map(|index| index.pending_change)
+            .min()?;
         let application = self.applications.get(name)?;
         application.versions.get(&self.upgrade(change)?.to)
     }
@@ -260,8 +261,16 @@ impl Catalog {
         self.contract(application, version).map_or(&[], |it| &it.steps)
     }
 
-    /// Returns the new table of that name, if a move or a step of the upcoming version provides it.
-    pub(crate) fn moved_to(&self, application: &str, table: &str) -> Option<TableId> {
+    /// Returns the new table of that name, if a move or a step of the upcoming version `version` provides it.
+    pub(crate) fn moved_to(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
+        // A release that passes a backfill uses the old tables.
+        let is_passed = |id: &ChangeId| {
+            let record = self.upgrade_record(*id);
+            record.is_some_and(|(_, change, upgrade)| change.stage != Stage::Switched && upgrade.to != version)
+        };
+        if self.migration_changes.get(application).is_some_and(is_passed) {
+            return None;
+        }
         let moved = self
             .moving(application)
             .filter(|it| !it.switched)
@@ -294,12 +303,16 @@ impl Catalog {
         moved.or_else(|| self.stepping(application)?.name_in(Layout::Old, table))
     }
 
-    /// Resolves a table name for the active version, the version that a revert would restore, or the upcoming version.
+    /// Resolves a table name for the active version, a version that a revert would restore, or an upcoming version.
     pub(crate) fn table_of(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
-        let running = self.running_change(application);
-        let other = running.and_then(|(_, change, upgrade)| match change.stage {
+        let is_active = self.applications.get(application)?.active == Some(version);
+        let mut open = (!is_active)
+            .then(|| self.open_changes(application))
+            .into_iter()
+            .flatten();
+        let other = open.find_map(|(_, change, upgrade)| match change.stage {
             Stage::Switched if upgrade.from == Some(version) => upgrade.tables_before.get(table).copied(),
-            Stage::Preparing | Stage::Ready if upgrade.to == version => self.moved_to(application, table),
+            Stage::Preparing | Stage::Ready if upgrade.to == version => self.moved_to(application, version, table),
             _ => None,
         });
         let now = || self.applications.get(application)?.tables.get(table).copied();

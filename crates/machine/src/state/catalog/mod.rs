@@ -8,6 +8,7 @@ mod changes;
 mod format;
 pub(crate) mod history;
 mod lookups;
+mod releases;
 mod routes;
 mod section;
 
@@ -27,6 +28,7 @@ use crate::{
     Setting, Skipped, TableId, TimeMs, Version, feed_of, record,
 };
 
+pub(crate) use releases::UpgradeRecord;
 pub use section::Section;
 
 /// The complete catalog as of one log index.
@@ -118,6 +120,8 @@ pub struct Catalog {
     pub partly_purged: Section<BTreeMap<String, bool>>,
     /// One bit for each of the leader's queues whose commands are deferred, because an application has used its fuel budget.
     pub deferred_proposers: u32,
+    /// The open change that has a migration, by application.
+    pub migration_changes: Section<BTreeMap<String, ChangeId>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.
@@ -175,7 +179,7 @@ pub struct Application {
     pub versions: BTreeMap<Version, ApplicationVersion>,
     /// The active version's table ids, by name.
     pub tables: BTreeMap<String, TableId>,
-    /// The change that can still be reverted, if any.
+    /// The newest change that can still be reverted, if any.
     pub reversible: Option<ChangeId>,
     /// The index of each switch, and the version that was active from the following entry.
     pub history: Vec<(Index, Version)>,

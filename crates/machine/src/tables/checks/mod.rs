@@ -29,9 +29,11 @@ fn skips_scan(catalog: &Catalog, change: ChangeId) -> bool {
 /// Begins the checks of a change that has become ready, and ends those of any other change. Tables with an id of at least
 /// `empty` are known to have no rows.
 pub(super) fn settle(catalog: &mut Catalog, name: &str, empty: TableId) {
+    // The writes of a release that has passed a change are not checked, so its checks start again if it can switch.
+    let active = catalog.applications.get(name).and_then(|it| it.active);
     let ready = catalog
         .upcoming_change(name)
-        .filter(|(_, change, _)| change.stage == Stage::Ready);
+        .filter(|(_, change, upgrade)| change.stage == Stage::Ready && upgrade.from == active);
     let due = ready
         .map(|(id, ..)| id)
         .filter(|id| catalog.has(Feature::RowChecks) && !skips_scan(catalog, *id));
@@ -86,7 +88,7 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     let contract = catalog.contract(name, to);
     let checked = declared
         .iter()
-        .filter(|table| needs_check(catalog, name, from, table, contract));
+        .filter(|table| needs_check(catalog, name, (from, to), table, contract));
     let checks = checked.filter_map(|table| {
         let rows_of = catalog.table_of(name, to, &table.name)?;
         Some(RowCheck {
@@ -103,24 +105,24 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     })
 }
 
-/// Returns whether an upgrade from version `from` checks a table, given its new declaration and contract.
+/// Returns whether an upgrade from version `from` to `to` checks a table, given its new declaration and contract.
 pub(crate) fn needs_check(
     catalog: &Catalog,
     name: &str,
-    from: Version,
+    (from, to): (Version, Version),
     table: &TableSpec,
     contract: Option<&Contract>,
 ) -> bool {
     let schema = contract.and_then(|it| it.row_schemas.get(&table.name));
-    if catalog.moved_to(name, &table.name).is_some() {
+    if catalog.moved_to(name, to, &table.name).is_some() {
         return schema.is_some();
     }
     let shape_in = |version: Version| {
         let version = catalog.applications.get(name)?.versions.get(&version)?;
         Some(version.manifest.table(&table.name)?.shape)
     };
-    // A replacement also takes over the conversions of the open change.
-    let original = catalog.running_change(name).and_then(|(.., open)| open.from);
+    // A replacement or a later release also takes over the conversions of the open migration.
+    let original = catalog.migration_change(name).and_then(|(.., open)| open.from);
     if shape_in(from) != Some(table.shape) || original.and_then(shape_in).is_some_and(|shape| shape != table.shape) {
         return true;
     }
@@ -260,7 +262,8 @@ impl Machine {
         let mut writes = path.finish_batch()?;
         world.converter.end_entry();
         self.commit(&mut writes, &origin, tables, world.txn)?;
-        if checks.from != checks.to && !check.done {
+        let is_final = self.catalog.upgrade(checks.change).is_some_and(|it| it.finalize);
+        if checks.from != checks.to && is_final && !check.done {
             self.count_discards(&fill.application, check.rows_of, &found, world)?;
         }
         if let Some(check) = self.catalog_mut().row_check_mut(fill.index) {

@@ -19,9 +19,26 @@ use crate::{
 #[must_use]
 pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
     let indexes = catalog.indexes.get(name).filter(|indexes| !indexes.paused)?;
-    let Some((id, index)) = indexes.stored.iter().find(|(_, index)| index.done.is_none()) else {
+    let unfinished = || indexes.stored.iter().filter(|(_, index)| index.done.is_none());
+    let Some(mut next) = unfinished().next() else {
         return next_check(catalog, name, rows);
     };
+    // The newest release does not wait for the scans of other changes.
+    if let Some((newest, ..)) = catalog
+        .upcoming_change(name)
+        .filter(|_| catalog.has(Feature::StackedReleases))
+    {
+        let own = unfinished().find(|(_, index)| index.pending_change == Some(newest));
+        let checks = catalog.row_checks.get(name).filter(|checks| checks.change == newest);
+        let check =
+            next_check(catalog, name, rows).filter(|fill| checks.is_some_and(|it| it.tables.contains_key(&fill.index)));
+        match own {
+            Some(own) => next = own,
+            None if check.is_some() => return check,
+            None => {}
+        }
+    }
+    let (id, index) = next;
     // The rescan of a removed application waits until the application is installed again.
     if catalog.active_version(name).is_none() && catalog.running_change(name).is_none() {
         return None;

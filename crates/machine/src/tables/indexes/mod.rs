@@ -35,9 +35,9 @@ struct Needed<'c> {
 /// The `empty` argument of [`settle`] that marks no table as empty.
 pub(crate) const NONE_EMPTY: TableId = TableId(u32::MAX);
 
-/// Reconciles an application's tables and indexes with the needs of its active version, the version that a revert would
-/// restore, and its upcoming version. Anything else is dropped. Tables with an id of at least `empty` are known to have
-/// no rows.
+/// Reconciles an application's tables and indexes with the needs of its active version, the versions that a revert
+/// can restore, and its upcoming versions. Anything else is dropped. Tables with an id of at least `empty` are known
+/// to have no rows.
 pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: TableId) {
     // Rows that are moved into new tables are indexed as they are written, so those tables need no backfill.
     let empty = empty.min(catalog.table_next);
@@ -97,10 +97,14 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     let Some(application) = catalog.applications.get(name) else {
         return Vec::new();
     };
-    let running = catalog.running_change(name);
-    let before = running.and_then(|(_, change, upgrade)| upgrade.from.filter(|_| change.stage == Stage::Switched));
+    let before = catalog
+        .switched_changes(name)
+        .rev()
+        .filter_map(|(.., upgrade)| upgrade.from);
+    // The newest change switches first, so it must wait for an index that both need.
     let upcoming = catalog
-        .upcoming_change(name)
+        .upcoming_changes(name)
+        .rev()
         .filter(|(_, change, _)| change.stage == Stage::Ready);
     let upcoming = upcoming.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
     let versions = application
@@ -140,7 +144,7 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
                 })
             })
         });
-    let upcoming = upcoming.into_iter().flat_map(version_needs);
+    let upcoming = upcoming.flat_map(version_needs);
     versions
         .flat_map(version_needs)
         .chain(detached)

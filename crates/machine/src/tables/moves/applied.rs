@@ -4,7 +4,7 @@
 //! that the active version declares, and those that finalized versions declared.
 
 use crate::log::codec::Codec;
-use crate::{Catalog, Digest, Feature, Manifest, RecordedMove, TableMove, Version};
+use crate::{Catalog, ChangeId, Digest, Feature, Manifest, RecordedMove, TableMove, Version};
 
 /// The effect of a declared move on an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,17 +63,18 @@ pub(crate) fn record(
 }
 
 /// Records the moves and steps of a version that is being installed or finalized, before its running moves end.
-pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) {
+pub(crate) fn record_final(catalog: &mut Catalog, name: &str, change: ChangeId, version: Version) {
     let declared = declared_by(catalog, name, version).to_vec();
-    let running = catalog.moving(name).map(|it| it.moves.clone()).unwrap_or_default();
+    let running = catalog.moving(name).filter(|it| it.change == change);
+    let running = running.map(|it| it.moves.clone()).unwrap_or_default();
     let has_run = |one: &TableMove| running.iter().any(|it| it.spec.has_tables_of(one));
     record(catalog, name, &declared, false, has_run);
-    crate::tables::steps::record_final(catalog, name, version);
+    crate::tables::steps::record_final(catalog, name, change, version);
 }
 
-/// Records that the running moves are being reverted.
-pub(crate) fn record_revert(catalog: &mut Catalog, name: &str) {
-    let Some(moving) = catalog.moving(name) else {
+/// Records that a change's moves are being reverted.
+pub(crate) fn record_revert(catalog: &mut Catalog, name: &str, change: ChangeId) {
+    let Some(moving) = catalog.moving(name).filter(|it| it.change == change) else {
         return;
     };
     let running = moving.moves.iter().map(|one| &one.spec);

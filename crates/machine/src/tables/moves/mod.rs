@@ -19,7 +19,8 @@ use bytes::Bytes;
 use self::applied::{Status, Transition};
 use super::remainders::stores;
 use crate::{
-    Catalog, ChangeId, Feature, Manifest, RunningMoves, Stage, StoredMove, TableId, TableMove, TimeMs, Version, limits,
+    Catalog, Change, ChangeId, Feature, Manifest, RunningMoves, Stage, StoredMove, TableId, TableMove, TimeMs, Version,
+    limits,
 };
 
 pub(crate) use backfill::blockers;
@@ -53,7 +54,7 @@ impl Catalog {
 /// direction at the switch, and end with the change. At the end, the source tables are emptied if the change was
 /// finalized, and the target tables otherwise.
 pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
-    let running = catalog.running_change(name);
+    let running = catalog.migration_change(name);
     let running = running.map(|(id, change, upgrade)| (id, change.stage, upgrade.from, upgrade.to));
     let known = catalog.moving(name).map(|moving| moving.change);
     let known = known.or_else(|| Some(catalog.renames_of(name).first()?.change));
@@ -112,7 +113,7 @@ pub(crate) fn unapplied<'c>(
         .filter(move |one| transition.status(one) != Status::Applied)
 }
 
-/// Makes the running moves use the code of a version that has replaced the new version of their change.
+/// Makes the running moves use the code of a version that has succeeded the new version of their change.
 pub(crate) fn replace_version(catalog: &mut Catalog, name: &str, to: Version) {
     let declared = catalog
         .contract(name, to)
@@ -249,7 +250,8 @@ fn end(catalog: &mut Catalog, name: &str) {
     let is_final = change.is_some_and(|change| change.stage == Stage::Finalized);
     if is_final {
         let names = moving.moves.iter().map(|one| one.spec.to.clone());
-        moves.first.extend(names.map(|name| (name, moving.to)));
+        let first = change.and_then(Change::upgrade).map_or(moving.to, |upgrade| upgrade.to);
+        moves.first.extend(names.map(|name| (name, first)));
     } else if moves.first.is_empty() {
         catalog.moves.remove(name);
     }

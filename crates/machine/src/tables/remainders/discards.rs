@@ -29,8 +29,8 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
         let catalog = self.catalog.clone();
-        let upcoming = catalog.upcoming_change(name);
-        let upcoming = upcoming.filter(|(.., it)| it.finalize && catalog.has(Feature::Remainders));
+        let mut upcoming = catalog.upcoming_changes(name);
+        let upcoming = upcoming.find(|(.., it)| it.finalize && catalog.has(Feature::Remainders));
         let Some(((change, _, upgrade), tables)) = upcoming.zip(Tables::of(&catalog, name)) else {
             return Ok(());
         };

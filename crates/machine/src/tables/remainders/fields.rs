@@ -7,7 +7,7 @@ use super::{Contents, Store, stores};
 use crate::manifest::TableSpec;
 use crate::tables::model::moves::Side;
 use crate::tables::model::schema::{Variants, declares_more};
-use crate::{Catalog, Contract, Feature, Manifest, RowSchema, TableId, Upgrade, Version};
+use crate::{Catalog, Contract, Feature, Manifest, RowSchema, Shape, TableId, Upgrade, Version};
 
 /// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
 /// drop stay in their rows. Changing this requires a new level.
@@ -57,15 +57,17 @@ impl Table {
     }
 }
 
-/// Returns the tables of an upgrade's new version, which must be active.
+/// Returns the tables of an upgrade's new version, which must be active or a revert target.
 fn tables(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Table> {
     let name = &upgrade.application;
-    let active = catalog
-        .active_version(name)
+    let application = catalog
+        .applications
+        .get(name)
         .filter(|_| catalog.has(Feature::RowSchemas));
-    let specs = active.into_iter().flat_map(|it| &it.manifest.tables);
+    let version = application.and_then(|application| application.versions.get(&upgrade.to));
+    let specs = version.into_iter().flat_map(|it| &it.manifest.tables);
     let tables = specs.filter_map(|spec| {
-        let id = *catalog.applications.get(name)?.tables.get(&spec.name)?;
+        let id = catalog.table_of(name, upgrade.to, &spec.name)?;
         let from = upgrade
             .from
             .filter(|_| upgrade.tables_before.get(&spec.name) == Some(&id));
@@ -123,7 +125,12 @@ pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
             mark(catalog, name, table.side(), upgrade.to, new, old);
         }
     }
-    for_each_moved(catalog, name, &|catalog, sides| mark_moved(catalog, upgrade, sides));
+    if catalog
+        .switched_migration(name)
+        .is_some_and(|(.., it)| it.from == upgrade.from)
+    {
+        for_each_moved(catalog, name, &|catalog, sides| mark_moved(catalog, upgrade, sides));
+    }
 }
 
 /// A source table and the table that receives its rows.
@@ -282,15 +289,42 @@ impl Catalog {
         }
     }
 
-    /// Returns a table's old and new schema, if a switched upgrade drops fields without a new shape or a move.
+    /// Returns a table's shape, and its old and new schema, if a switched upgrade drops fields without converting it.
     #[must_use]
-    pub fn narrowed_schemas(&self, upgrade: &Upgrade, table: &str) -> Option<(RowSchema, RowSchema)> {
+    pub fn narrowed_schemas(&self, upgrade: &Upgrade, table: &str) -> Option<(Shape, RowSchema, RowSchema)> {
         let table = tables(self, upgrade).into_iter().find(|it| it.spec.name == table)?;
-        table
-            .old
-            .zip(table.new)
-            .filter(|(old, new)| !self.variants().covers(new, old))
+        let (old, new) = table.old.zip(table.new)?;
+        (!self.variants().covers(&new, &old)).then_some((table.spec.shape, old, new))
     }
+}
+
+/// Removes the markers whose fields the active version and every revert target declare, so that they no longer slow
+/// writes down.
+pub(crate) fn remove_covered(catalog: &mut Catalog, name: &str) {
+    let targets = catalog.switched_changes(name).filter_map(|(.., upgrade)| upgrade.from);
+    let versions = Vec::from_iter(targets.chain(catalog.applications.get(name).and_then(|it| it.active)));
+    let is_covered = |store: &&Store| {
+        let Contents::Fields {
+            rows_of, shape, schema, ..
+        } = &store.contents
+        else {
+            return false;
+        };
+        let table = TableSpec {
+            name: store.table.clone(),
+            shape: *shape,
+            converts: Vec::new(),
+        };
+        let declares = |version: &Version| {
+            catalog.table_of(name, *version, &table.name) == Some(*rows_of)
+                && schema_in(catalog, name, *version, &table).is_some_and(|it| catalog.variants().covers(it, schema))
+        };
+        // A marker from another cluster also protects fields that its schema lacks.
+        let is_local = !store.is_foreign && schema_in(catalog, name, store.version, &table) == Some(schema);
+        is_local && !store.is_closed_marker() && versions.iter().all(declares)
+    };
+    let covered = Vec::from_iter(catalog.stores(name).iter().filter(is_covered).map(|store| store.id));
+    stores::remove(catalog, name, &|store| covered.contains(&store.id));
 }
 
 /// Ends the protection of the fields that a finalized version has adopted or dropped.
@@ -304,17 +338,24 @@ pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
         }
         let is_of_table =
             |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker() && !store.is_foreign;
+        // A later migration may have reshaped the table.
+        let active = catalog
+            .active_version(name)
+            .and_then(|it| it.manifest.table(&table.spec.name));
+        let active_shape = active.map(|it| it.shape);
         let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| variants.covers(it, schema));
         stores::remove(catalog, name, &|store| match &store.contents {
-            Contents::Fields { shape, schema, .. } => {
-                is_of_table(store) && (*shape != table.spec.shape || is_covered(schema))
+            Contents::Fields { shape, schema, .. } if *shape == table.spec.shape => {
+                is_of_table(store) && is_covered(schema)
             }
+            Contents::Fields { shape, .. } => is_of_table(store) && Some(*shape) != active_shape,
             Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Step { .. } => {
                 false
             }
         });
         for store in stores::stores_mut(catalog, name).filter(|store| is_of_table(store)) {
-            if let Contents::Fields { superseded, .. } = &mut store.contents
+            if let Contents::Fields { shape, superseded, .. } = &mut store.contents
+                && *shape == table.spec.shape
                 && let (Some(old), Some(new)) = (&table.old, &table.new)
                 && superseded.len() < SUPERSEDED_MAX
                 && !variants.covers(new, old)

@@ -11,7 +11,7 @@ use crate::tables::model::remainders::patch::Item;
 use crate::tables::model::remainders::rows::{Displaced, Group, RECORD, Remainder};
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
-use crate::{Catalog, Misuse, StateError, StateRead, limits};
+use crate::{Catalog, Misuse, StateError, StateRead, TableId, Upgrade, limits};
 
 /// The length to which cursors are truncated, because stores limit key lengths. It exceeds the key of every record.
 const CURSOR_BYTES_MAX: usize = 4 * limits::KEY_BYTES_MAX;
@@ -62,7 +62,27 @@ pub(crate) fn serve(
             }
             Ok(page)
         }
-        Request::Dropped { table, after, limit } => dropped(catalog, state, path, table, cursor(after), *limit),
+        Request::Dropped { table, after, limit } => {
+            let upgrade = catalog.migration_or_newest(name).map(|(.., upgrade)| upgrade);
+            let id = match catalog.detached_step(name, table).filter(|it| it.switched) {
+                Some(_) => catalog.inactive_table(name, table),
+                None => upgrade.and_then(|it| it.tables_before.get(table).copied()),
+            };
+            let Some(id) = id else { return Ok(Page::default()) };
+            dropped(state, path, upgrade.as_slice(), (table, id), cursor(after), *limit)
+        }
+        Request::Finalization {
+            change,
+            id,
+            table,
+            after,
+            limit,
+        } => {
+            let finalized = catalog.switched_changes(name).filter(|(earlier, ..)| earlier <= change);
+            let upgrades = finalized.map(|(.., upgrade)| upgrade);
+            let upgrades = Vec::from_iter(upgrades.filter(|it| it.tables_before.get(table) == Some(id)));
+            dropped(state, path, &upgrades, (table, *id), cursor(after), *limit)
+        }
     }
 }
 
@@ -121,28 +141,28 @@ fn values_of(store: &Store, key: &Bytes, record: &[u8]) -> Result<Vec<Value>, St
     Ok(values.collect())
 }
 
-/// Converts rows in both directions, because only those that the new version has written have a remainder.
+/// Lists the values of a table that finalizing `upgrades` would discard. It converts rows in both directions, because only
+/// those that the new version has written have a remainder.
 fn dropped(
-    catalog: &Catalog,
     state: &dyn StateRead,
     path: &mut WritePath<'_>,
-    table: &str,
+    upgrades: &[&Upgrade],
+    (table, id): (&str, TableId),
     after: &[u8],
     limit: usize,
 ) -> Result<Page, Misuse> {
-    let name = &path.buffer.tables.version.manifest.application;
-    let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
-    let before = match catalog.detached_step(name, table).filter(|it| it.switched) {
-        Some(_) => catalog.inactive_table(name, table),
-        None => upgrade.and_then(|it| it.tables_before.get(table).copied()),
-    };
-    let Some(id) = before else {
-        return Ok(Page::default());
-    };
-    let reshaped = upgrade.and_then(|it| stores::reshaped(catalog, it).into_iter().find(|it| it.id == id));
-    let narrowed = upgrade.and_then(|it| catalog.narrowed_schemas(it, table));
-    let has_step = catalog.open_steps(name).any(|it| it.name_in(Layout::Old, id).is_some());
-    if !has_step && reshaped.is_none() && narrowed.is_none() && catalog.replaced_table(name, id).is_none() {
+    let (catalog, name) = (
+        path.buffer.tables.catalog,
+        &path.buffer.tables.version.manifest.application,
+    );
+    let migration = catalog.switched_migration(name).map(|(.., upgrade)| upgrade);
+    let migration = migration.filter(|migration| upgrades.contains(migration));
+    let reshaped = migration.and_then(|it| stores::reshaped(catalog, it).into_iter().find(|it| it.id == id));
+    let narrowed = Vec::from_iter(upgrades.iter().filter_map(|it| catalog.narrowed_schemas(it, table)));
+    let has_step = (migration.is_some() || catalog.detached_step(name, table).is_some())
+        && catalog.open_steps(name).any(|it| it.name_in(Layout::Old, id).is_some());
+    let is_moved = migration.is_some() && catalog.replaced_table(name, id).is_some();
+    if !has_step && reshaped.is_none() && narrowed.is_empty() && !is_moved {
         return Ok(Page::default());
     }
     let batch = next_rows(state, id, after, limit as u64)?;
@@ -150,18 +170,25 @@ fn dropped(
 
     let mut converted = Default::default();
     for (key, row) in batch.rows {
-        let items = match (&reshaped, &narrowed) {
+        let at = RowId::new(table, id, &key);
+        let lost = match &reshaped {
             _ if has_step => path.steps().values_only_in_old_layout(id, &key, &mut converted),
-            (Some(reshaped), _) => {
-                path.remainders
-                    .dropped_values(&mut path.buffer, RowId::new(table, id, &key), &row, reshaped.from)
-            }
-            (None, Some((old, new))) => {
-                path.remainders
-                    .dropped_fields(&mut path.buffer, RowId::new(table, id, &key), &row, old, new)
-            }
-            (None, None) => path.moves().values_only_in_source(id, &key),
+            Some(reshaped) => path
+                .remainders
+                .dropped_values(&mut path.buffer, at, &row, reshaped.from),
+            None if is_moved => path.moves().values_only_in_source(id, &key),
+            None => Ok(Vec::new()),
         };
+        let items = lost.and_then(|mut items| {
+            for (shape, old, new) in &narrowed {
+                let mut fields = path
+                    .remainders
+                    .dropped_fields_in(&mut path.buffer, at, &row, *shape, (old, new))?;
+                fields.retain(|field| items.iter().all(|item| item.pointer != field.pointer));
+                items.extend(fields);
+            }
+            Ok(items)
+        });
         if let Err(Misuse::Failed(_)) = items {
             page.unreadable.push(key);
             continue;
@@ -172,7 +199,7 @@ fn dropped(
             key: key.clone(),
             pointer,
             value,
-            version: upgrade.and_then(|it| it.from).unwrap_or_default(),
+            version: upgrades.first().and_then(|it| it.from).unwrap_or_default(),
             is_rewritten: false,
         }));
     }

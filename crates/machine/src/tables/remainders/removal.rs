@@ -3,6 +3,7 @@
 use super::{PurgeRemainders, Purpose, Store, Totals, stores};
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
+use crate::state::catalog::UpgradeRecord;
 use crate::state::machine::{Machine, World};
 use crate::{Catalog, Conversion, Decision, Index, Misuse, StateError, StateRead, Stop, TableId, refused};
 
@@ -24,12 +25,24 @@ fn is_known_table(catalog: &Catalog, name: &str, table: &str) -> bool {
         || catalog.stores(name).iter().any(|store| store.table == table)
 }
 
+impl Catalog {
+    /// Returns the open change whose indexes or tables may contain copies of remainders: the one with a migration, or a
+    /// reinstallation.
+    pub(super) fn change_with_copies(&self, name: &str) -> Option<UpgradeRecord<'_>> {
+        let installation = || {
+            self.upcoming_change(name)
+                .filter(|(.., upgrade)| upgrade.from.is_none())
+        };
+        self.migration_change(name).or_else(installation)
+    }
+}
+
 impl Machine {
     /// Removes the stores that are empty or discarded. Their versions can then be retired, and writes to their tables
     /// have no additional cost.
     pub(crate) fn remove_idle_stores(&mut self, name: &str, state: &dyn StateRead) -> Result<(), StateError> {
         let catalog = self.catalog.clone();
-        if catalog.stores(name).is_empty() || catalog.running_change(name).is_some() {
+        if catalog.stores(name).is_empty() || catalog.change_with_copies(name).is_some() {
             return Ok(());
         }
         let (mut empty, mut discarded, mut needed) = (Vec::new(), Vec::new(), Vec::new());
@@ -81,7 +94,7 @@ impl Machine {
             return Ok(refused("unknown_table", reason));
         }
         // The indexes and the target tables of the new version already contain copies of the values.
-        if let Some((id, ..)) = catalog.running_change(name) {
+        if let Some((id, ..)) = catalog.change_with_copies(name) {
             let reason =
                 format!("cannot purge the remainders of {name} while change {id} is open: end that change first");
             return Ok(refused("change_running", reason));
@@ -118,6 +131,7 @@ impl Machine {
             return Ok(refused("change_running", reason));
         }
         stores::discard(self.catalog_mut(), name, &is_selected);
+        stores::reopen(self.catalog_mut(), name);
         stores::add_displaced_stores(self.catalog_mut(), name);
         self.remove_idle_stores(name, &*world.txn)?;
         Ok(Decision::Done { index })

@@ -92,7 +92,7 @@ pub(crate) struct Reshaped {
     to: Shape,
 }
 
-/// Returns the tables that an upgrade has reshaped. Its new version must be active.
+/// Returns the tables that an upgrade has reshaped. It must have switched.
 pub(crate) fn reshaped(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Reshaped> {
     let application = catalog.applications.get(&upgrade.application);
     let reshaped = upgrade.tables_before.iter().filter_map(|(name, id)| {
@@ -105,15 +105,41 @@ pub(crate) fn reshaped(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Reshaped> {
     reshaped.collect()
 }
 
-/// Creates the stores for both shapes of each table that the application's revertible change has reshaped.
+/// Creates the markers of the application's newest revertible change, and the stores for both shapes of each table that
+/// its open migration has reshaped.
 pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
     let change = catalog.applications.get(name).and_then(|it| it.reversible);
     let upgrade = change.and_then(|change| catalog.upgrade(change));
-    let Some(upgrade) = upgrade.filter(|_| catalog.has(Feature::Remainders)).cloned() else {
+    let Some(newest) = upgrade.filter(|_| catalog.has(Feature::Remainders)).cloned() else {
         return;
     };
-    fields::open(catalog, &upgrade);
-    for table in reshaped(catalog, &upgrade) {
+    open_upgrade(catalog, &newest);
+    // A later release writes the migration's new layout too.
+    if let Some((.., migration)) = catalog.switched_migration(name).filter(|(id, ..)| Some(*id) != change) {
+        let to = newest.to;
+        open_upgrade(
+            catalog,
+            &Upgrade {
+                to,
+                ..migration.clone()
+            },
+        );
+    }
+}
+
+/// Creates the markers of all revertible changes again, after a finalization or a purge may have removed them.
+pub(crate) fn reopen(catalog: &mut Catalog, name: &str) {
+    let switched = catalog.switched_changes(name).map(|(.., upgrade)| upgrade.clone());
+    for upgrade in Vec::from_iter(switched) {
+        fields::open(catalog, &upgrade);
+    }
+    open_shapes(catalog, name);
+}
+
+fn open_upgrade(catalog: &mut Catalog, upgrade: &Upgrade) {
+    let name = &upgrade.application;
+    fields::open(catalog, upgrade);
+    for table in reshaped(catalog, upgrade) {
         for (shape, version) in [(table.from, upgrade.from.unwrap_or_default()), (table.to, upgrade.to)] {
             let (rows_of, successor) = (table.id, None);
             let contents = Contents::Shape {
@@ -288,7 +314,7 @@ impl Catalog {
                 };
                 Some(if reads(application.history.last().map(|(_, version)| *version)) {
                     Purpose::Active
-                } else if store.is_foreign || reads(application.reversible.and_then(|id| self.upgrade(id)?.from)) {
+                } else if store.is_foreign || reads(self.switched_migration(name).and_then(|(.., it)| it.from)) {
                     Purpose::Previous
                 } else {
                     Purpose::Reverted

@@ -158,7 +158,7 @@ impl Catalog {
         };
         if !self.has(Feature::Remainders) {
             Err("the target is below level 4")
-        } else if self.running_change(name).is_some() {
+        } else if self.change_with_copies(name).is_some() {
             // The indexes and moved tables of the change's other version were built without the values.
             Err("the application has an open change in the target")
         } else if conversion(self, name, table).is_some_and(|it| it.done.is_none()) {

@@ -21,11 +21,12 @@ pub(crate) use backfill::{approve, blockers, next_batch, waits_for_approval};
 /// Reconciles an application's steps with the stage of its change. Its moves must have been settled.
 pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     let change = catalog
-        .running_change(name)
+        .migration_change(name)
         .map(|(id, change, upgrade)| (id, change.stage, upgrade.from, upgrade.to));
+    let active = catalog.applications.get(name).and_then(|it| it.active);
     let known = catalog.stepping(name).map(|it| it.change);
     match change {
-        Some((id, Stage::Switched, _, to)) if known == Some(id) => activate(catalog, name, to),
+        Some((id, Stage::Switched, _, to)) if known == Some(id) => activate(catalog, name, active.unwrap_or(to)),
         Some((id, Stage::Ready, ..)) if known == Some(id) => {}
         _ if known.is_some() => end(catalog, name),
         _ => {}
@@ -38,7 +39,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
 }
 
 /// Records the steps of a version that is being installed or finalized.
-pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) {
+pub(crate) fn record_final(catalog: &mut Catalog, name: &str, change: ChangeId, version: Version) {
     let declared = catalog.declared_steps(name, version).to_vec();
     for step in declared.into_iter().filter(|it| it.action.is_none()) {
         catalog
@@ -49,7 +50,7 @@ pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) 
             .entry(step.name)
             .or_insert(version);
     }
-    for table in vacated_tables(catalog, name, version) {
+    for table in vacated_tables(catalog, name, change, version) {
         catalog
             .steps
             .entry(name.to_owned())
@@ -59,20 +60,23 @@ pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) 
     }
 }
 
-/// Returns the sources of the running moves and steps that a version does not declare.
-fn vacated_tables(catalog: &Catalog, name: &str, version: Version) -> Vec<String> {
+/// Returns the sources of a change's moves and steps that its version does not declare.
+fn vacated_tables(catalog: &Catalog, name: &str, change: ChangeId, version: Version) -> Vec<String> {
     let stored = catalog.applications.get(name).and_then(|it| it.versions.get(&version));
     let Some(stored) = stored.filter(|_| catalog.has(crate::Feature::Steps)) else {
         return Vec::new();
     };
     let moved = catalog
         .moving(name)
+        .filter(|it| it.change == change)
         .into_iter()
         .flat_map(|it| &it.moves)
         .map(|it| &it.spec.from);
-    let renamed = catalog.renames_of(name).iter().map(|it| &it.spec.from);
+    let renamed = catalog.renames_of(name).iter().filter(|it| it.change == change);
+    let renamed = renamed.map(|it| &it.spec.from);
     let converted = catalog
         .stepping(name)
+        .filter(|it| it.change == change)
         .into_iter()
         .flat_map(|it| it.converted(Layout::Old));
     let sources = moved.chain(renamed).chain(converted.map(|(table, _)| table));
@@ -184,7 +188,8 @@ fn open_store(catalog: &mut Catalog, name: &str, bound: &BoundStep) -> TableId {
     stores::add(catalog, name, table, bound.version, contents).id
 }
 
-/// Makes the steps and their stores use the code of the version that has become active, which can be a replacement.
+/// Makes the steps and their stores use the code of the version that has become active, which can be a replacement or a
+/// later release.
 fn activate(catalog: &mut Catalog, name: &str, version: Version) {
     let declared = catalog.declared_steps(name, version).to_vec();
     let Some(running) = catalog.stepping_mut(name) else {
@@ -224,13 +229,9 @@ fn end(catalog: &mut Catalog, name: &str) {
         .changes
         .get(&running.change)
         .is_some_and(|it| it.stage == Stage::Finalized);
+    let first = catalog.upgrade(running.change).map(|it| it.to).unwrap_or_default();
     for step in running.steps.iter().filter(|_| is_final) {
-        let names = step
-            .bound
-            .spec
-            .to
-            .keys()
-            .map(|table| (table.clone(), step.bound.version));
+        let names = step.bound.spec.to.keys().map(|table| (table.clone(), first));
         catalog.moves.entry(name.to_owned()).or_default().first.extend(names);
     }
     delete(catalog, name, &running, is_final);

@@ -29,9 +29,13 @@ pub fn planned<'s>(catalog: &Catalog, plan: &PlanApplication, safeguards: &'s Sa
         .collect()
 }
 
-/// Returns whether a step of the plan, or of the change that it continues, fills the new table of this name.
+/// Returns whether a step of the plan, or of the change that it replaces, fills the new table of this name.
 pub(crate) fn fills(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, table: &str) -> bool {
-    let running = catalog.stepping(&plan.manifest.application);
+    let name = &plan.manifest.application;
+    let replaced = catalog.applications.get(name).and_then(|it| it.reversible);
+    let running = catalog
+        .stepping(name)
+        .filter(|it| safeguards.replace && replaced == Some(it.change));
     running.is_some_and(|it| it.target(table).is_some())
         || planned(catalog, plan, safeguards)
             .iter()
@@ -56,7 +60,7 @@ impl Catalog {
     #[must_use]
     pub fn has_open_steps(&self, name: &str) -> bool {
         let versions = self
-            .running_change(name)
+            .migration_change(name)
             .and_then(|(.., upgrade)| Some((upgrade.from?, upgrade.to)));
         self.open_steps(name).next().is_some()
             || versions.is_some_and(|(from, to)| {

@@ -14,6 +14,7 @@ mod old_clients;
 mod parts;
 mod precopy;
 mod property;
+mod releases;
 mod relinking;
 mod rescans;
 mod schedules;

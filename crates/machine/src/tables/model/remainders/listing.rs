@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::rows::Totals;
-use crate::{TableId, Version};
+use crate::{ChangeId, TableId, Version};
 
 /// A read of an application's remainders.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,9 +14,18 @@ pub enum Request {
     RetainedTables,
     /// Lists the values of up to `limit` records of a store. `after` is empty, or the `next` of the previous page.
     Values { store: TableId, after: Bytes, limit: usize },
-    /// Lists the values that finalizing the open change would discard from up to `limit` rows. `table` is a table of
+    /// Lists the values that finalizing the open migration would discard from up to `limit` rows. `table` is a table of
     /// the previous version.
     Dropped { table: String, after: Bytes, limit: usize },
+    /// Like `Dropped`, for a finalization of `change` and the earlier changes. Their versions can use the name `table`
+    /// for several tables, of which this request examines `id`.
+    Finalization {
+        change: ChangeId,
+        id: TableId,
+        table: String,
+        after: Bytes,
+        limit: usize,
+    },
 }
 
 /// The result of a [`Request`].

@@ -6,6 +6,7 @@ mod payloads;
 mod property;
 mod regrouping;
 mod released;
+mod releases;
 
 use super::*;
 use crate::{Aggregate, AggregateFunction, DataMigration, GroupConversion, MigrationHistory, TableStep};
