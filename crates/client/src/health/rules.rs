@@ -13,8 +13,15 @@ use crate::wire::{ChangeRecord, ClusterOverview, HealthCode, HealthFinding, Memb
 const RECOVERY_FACTOR: u64 = 10;
 
 /// The codes of the blockers that report the progress of an index build, a move or a verification. Rows that stop such
-/// a scan have other codes.
-const PROGRESS_CODES: [&str; 5] = ["checked_rows", "filled_index", "moved_rows", "rows_to_begin", "rows"];
+/// a scan have other codes. A backfill that a hotfix has passed also continues.
+const PROGRESS_CODES: [&str; 6] = [
+    "checked_rows",
+    "filled_index",
+    "moved_rows",
+    "passed",
+    "rows_to_begin",
+    "rows",
+];
 
 /// Returns the findings that make the cluster unhealthy. `metrics` is empty, or has one element per member.
 pub(super) fn problems(

@@ -185,7 +185,8 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
 ///
 /// `approve` accepts the findings that block the switch or the revert. `abort` cancels the change before its switch,
 /// and `revert` rolls it back afterwards. `confirm` prevents the automatic revert at the deadline. `finalize` makes the
-/// change permanent.
+/// change permanent. If an application has several switched changes, `revert` includes the later ones, and `finalize`
+/// the earlier ones.
 #[utoipa::path(
     post, path = "/v1/changes/{change}/{step}", tag = "changes", operation_id = "step_change",
     params(

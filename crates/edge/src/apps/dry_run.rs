@@ -85,6 +85,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         plan.manifest.version.0,
     );
     checks.for_each(|check| shown.add(check));
+    shown.finalize_first = preview.finalize_first.map(|id| id.0);
     let steps = preview.steps.into_iter();
     shown.steps = steps
         .map(|step| PlanStep::new(step.name, step.what, step.undo))

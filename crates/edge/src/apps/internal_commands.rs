@@ -61,5 +61,13 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
         response.applied_steps = applied.map(|(name, version)| (name, version.0)).collect();
     }
     response.has_open_steps = catalog.has_open_steps(&application);
+    let migration = catalog.switched_migration(&application).map(|(id, ..)| id);
+    for (id, _, upgrade) in catalog.switched_changes(&application) {
+        let mut target = client::wire::RevertTarget::default();
+        target.version = upgrade.from.unwrap_or_default().0;
+        target.change = id.0;
+        target.has_migration = migration == Some(id);
+        response.revert_targets.push(target);
+    }
     Ok(Json(response))
 }

@@ -120,17 +120,22 @@ async fn select_version(api: &Api, app: &mut ApplicationInfo, version: u32) -> R
 }
 
 pub(super) fn info(catalog: &Catalog, name: &str, application: &Application) -> ApplicationInfo {
-    let target = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+    let upcoming = catalog.upcoming_change(name).map(|(id, ..)| id);
+    // A replacement is part of the open change.
+    let change = upcoming
+        .filter(|id| !catalog.is_replacement(*id))
+        .or(application.reversible);
+    let targets = Vec::from_iter(catalog.open_changes(name).map(|(.., upgrade)| upgrade.to));
     let show = |version: &ApplicationVersion| {
         let number = version.manifest.version;
-        let is_retired = catalog.is_retired(name, number) && target != Some(number);
+        let is_retired = catalog.is_retired(name, number) && !targets.contains(&number);
         show_version(version, catalog.contract(name, number), is_retired)
     };
     ApplicationInfo {
         name: name.to_owned(),
         in_force: application.active.map(|version| version.0),
         versions: application.versions.values().map(show).collect(),
-        change: catalog.running_change(name).map(|(id, ..)| id.0),
+        change: change.map(|id| id.0),
         reversible: application.reversible.map(|id| id.0),
         history: application
             .history

@@ -54,10 +54,11 @@ pub(crate) async fn revert(
     let mut preview = RevertPreview::default();
     preview.application = upgrade.application.clone();
     preview.version = upgrade.from.unwrap_or_default().0;
+    let id = reverted_migration(&catalog, id);
     preview.warnings = catalog.untracked_split_warnings(id);
     preview.warnings.extend(loss_warning(&catalog, id));
     preview.warnings.extend(call_warning(&api, &catalog, upgrade));
-    if catalog.stepping(&upgrade.application).is_some() {
+    if catalog.stepping(&upgrade.application).is_some_and(|it| it.change == id) {
         preview
             .warnings
             .extend(displaced_warning(&api, &upgrade.application).await?);
@@ -73,6 +74,13 @@ pub(crate) async fn revert(
         }
     }
     Ok(Json(preview))
+}
+
+/// Returns the change with a migration that a revert of the change `id` includes, or else `id`.
+pub(super) fn reverted_migration(catalog: &Catalog, id: ChangeId) -> ChangeId {
+    let upgrade = catalog.upgrade(id);
+    let migration = upgrade.and_then(|upgrade| catalog.switched_migration(&upgrade.application));
+    migration.map_or(id, |(migration, ..)| migration.max(id))
 }
 
 /// Returns a warning if values are displaced. A write through a step can displace those of other rows in its group.
@@ -139,17 +147,20 @@ pub(crate) async fn finalize(
         return Err(ApiError::malformed("limit must be at least 1"));
     }
     let mut preview = FinalizePreview::default();
-    preview.warnings.extend(loss_warning(&catalog, id));
-    preview
-        .warnings
-        .extend(displacement_warnings(&catalog, &upgrade.application));
+    let migration = catalog.switched_migration(&upgrade.application);
+    if let Some((migration, ..)) = migration.filter(|(migration, ..)| *migration <= id) {
+        preview.warnings.extend(loss_warning(&catalog, migration));
+        preview
+            .warnings
+            .extend(displacement_warnings(&catalog, &upgrade.application));
+    }
     preview.warnings.extend(unreadable_warnings(&catalog, upgrade));
     if requested.cursor.is_none() {
         preview
             .warnings
             .extend(super::old_readers::warnings(&api, &catalog, (id, upgrade), &headers).await);
     }
-    let mut tables = examined_tables(&catalog, upgrade).split_off(&position.table);
+    let mut tables = examined_tables(&catalog, id, &upgrade.application).split_off(&position.table);
     let Some((table, name)) = tables.pop_first() else {
         return Ok(Json(preview));
     };
@@ -162,7 +173,15 @@ pub(crate) async fn finalize(
     findings.is_redacted = !may_read;
     // A cursor within a table contains a key, so only a reader of the table may receive or choose one.
     let after = if may_read { position.key_in(table) } else { Bytes::new() };
-    let last = scan(&api, &upgrade.application, after, limit, &mut findings).await?;
+    let last = scan(
+        &api,
+        &upgrade.application,
+        Some((id, table)),
+        after,
+        limit,
+        &mut findings,
+    )
+    .await?;
     // If the change has ended meanwhile, the reads have found nothing.
     switched_upgrade(&api, &api.cluster.catalog(), id, &principal)?;
     findings.is_complete = last.is_none();
@@ -203,10 +222,12 @@ fn displacement_warnings(catalog: &Catalog, application: &str) -> BTreeSet<Strin
     warnings.collect()
 }
 
-/// Examines up to `rows_max` rows after the key `after`. Returns the last key if more rows follow.
+/// Examines up to `rows_max` rows after the key `after`. Returns the last key if more rows follow. `finalized` is the
+/// last change to finalize and the table's id, or `None` for the open migration or conversion.
 pub(crate) async fn scan(
     api: &Api,
     application: &str,
+    finalized: Option<(ChangeId, TableId)>,
     mut after: Bytes,
     rows_max: u64,
     findings: &mut DroppedValues,
@@ -214,7 +235,16 @@ pub(crate) async fn scan(
     let deadline = api.environment.clock.now() + PAGE_TIME_MAX;
     loop {
         let (table, limit) = (findings.table.clone(), (rows_max - findings.examined) as usize);
-        let request = machine::remainders::Request::Dropped { table, after, limit };
+        let request = match finalized {
+            Some((change, id)) => machine::remainders::Request::Finalization {
+                change,
+                id,
+                table,
+                after,
+                limit,
+            },
+            None => machine::remainders::Request::Dropped { table, after, limit },
+        };
         let (_, page) = remainders::read(api, application, request).await?;
         findings.examined += page.examined;
         findings.dropped += page.values.len() as u64;
@@ -267,11 +297,20 @@ pub(crate) fn converted_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> B
     tables.collect()
 }
 
-/// Returns the tables of the previous version from which a finalization can discard values.
-fn examined_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<TableId, &'a str> {
-    let mut tables = converted_tables(catalog, upgrade);
-    let before = upgrade.tables_before.iter().map(|(name, id)| (*id, name.as_str()));
-    tables.extend(before.filter(|(_, name)| catalog.narrowed_schemas(upgrade, name).is_some()));
+/// Returns the tables from which a finalization of the change `id`, and of the earlier ones, can discard values.
+fn examined_tables<'a>(catalog: &'a Catalog, id: ChangeId, application: &str) -> BTreeMap<TableId, &'a str> {
+    let migration = catalog.switched_migration(application).map(|(id, ..)| id);
+    let mut tables = BTreeMap::new();
+    for (change, _, upgrade) in catalog
+        .switched_changes(application)
+        .filter(|(change, ..)| *change <= id)
+    {
+        if migration == Some(change) {
+            tables.extend(converted_tables(catalog, upgrade));
+        }
+        let before = upgrade.tables_before.iter().map(|(name, id)| (*id, name.as_str()));
+        tables.extend(before.filter(|(_, name)| catalog.narrowed_schemas(upgrade, name).is_some()));
+    }
     tables
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn previous_values(
     name: &str,
     position: &Position,
 ) -> Result<FinalizePreview, ApiError> {
-    let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
+    let upgrade = catalog.switched_migration(name).map(|(.., upgrade)| upgrade);
     let mut tables = upgrade.map_or_else(BTreeMap::new, |it| step_preview::converted_tables(catalog, it));
     let (mut tables, mut page) = (tables.split_off(&position.table), FinalizePreview::default());
     let Some((id, table)) = tables.pop_first() else {
@@ -70,7 +70,7 @@ pub(super) async fn previous_values(
     };
     let count = page.findings.insert(DroppedValues::default());
     (count.table, count.is_redacted) = (table.to_owned(), true);
-    let last = step_preview::scan(api, name, position.key_in(id), step_preview::PAGE_ROWS_MAX, count).await?;
+    let last = step_preview::scan(api, name, None, position.key_in(id), step_preview::PAGE_ROWS_MAX, count).await?;
     count.is_complete = last.is_none();
     page.next_table = tables.keys().next().map(|next| Position::cursor(*next, &[]));
     page.next = last.map(|key| Position::cursor(id, &key)).or(page.next_table.clone());

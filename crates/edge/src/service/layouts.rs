@@ -107,7 +107,7 @@ impl ClientVersion {
             return;
         };
         let catalog = cluster.catalog();
-        if let Some((.., upgrade)) = catalog.running_change(application)
+        if let Some((.., upgrade)) = catalog.open_changes(application).next_back()
             && Some(*version) <= upgrade.from
         {
             let host = principal

@@ -259,8 +259,7 @@ fn log_readiness(version: &ApplicationVersion, readiness: &Readiness) {
 fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &Registry) -> Result<(), String> {
     // Only the target version of a running upgrade needs this check.
     let (name, number) = (&version.manifest.application, version.manifest.version);
-    let target = catalog.upcoming_change(name).map(|(_, _, upgrade)| upgrade.to);
-    if target != Some(number) {
+    if catalog.upcoming_changes(name).all(|(.., upgrade)| upgrade.to != number) {
         return Ok(());
     }
     let Some(contract) = contract_of(catalog, version) else {

@@ -58,13 +58,19 @@ pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, metrics: Ar
     }
 }
 
-/// Returns the next batch. Work that blocks a change has priority.
+/// Returns the next batch. Work that blocks a change has priority, and a release that passes a backfill comes first.
 fn next(catalog: &Catalog) -> Option<Batch> {
-    move_rows(catalog)
+    fills(catalog)
+        .find(|batch| batch.is_awaited && passes_backfill(catalog, batch))
+        .or_else(|| move_rows(catalog))
         .or_else(|| fills(catalog).find(|batch| batch.is_awaited))
         .or_else(|| convert(catalog))
         .or_else(|| fills(catalog).next())
         .or_else(|| drop_index(catalog))
+}
+
+fn passes_backfill(catalog: &Catalog, batch: &Batch) -> bool {
+    matches!(&batch.body, Body::FillIndex(fill) if catalog.upcoming_changes(&fill.application).nth(1).is_some())
 }
 
 /// Returns the number of rows per batch at the given rate.

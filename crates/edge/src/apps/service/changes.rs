@@ -205,6 +205,7 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
     // The leader builds the response, so the warnings are computed from the leader's catalog.
     let (mut warnings, loss_warning) = if step == Step::Revert {
         let catalog = api.cluster.catalog();
+        let change = step_preview::reverted_migration(&catalog, change);
         (
             catalog.untracked_split_warnings(change),
             step_preview::loss_warning(&catalog, change),
@@ -223,6 +224,7 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
     let written = api.commit(call.request, body, false, response).await.map_err(|error| {
         let catalog = api.cluster.catalog();
         let is_hidden = |(name, table)| !catalog.allows(caller.as_ref(), &Action::within(Right::Read, name, table));
+        let change = step_preview::reverted_migration(&catalog, change);
         if step == Step::Revert && catalog.moved_tables(change).any(is_hidden) {
             return compat::without_example_key(error);
         }

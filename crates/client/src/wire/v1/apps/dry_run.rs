@@ -120,6 +120,10 @@ pub struct PlanPreview {
     pub checks: Vec<PlanCheck>,
     /// The steps that the change would take, in order.
     pub steps: Vec<PlanStep>,
+    /// The open change with a migration that must be finalized first, if no other change prevents the plan. It is always
+    /// absent below level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finalize_first: Option<u64>,
 }
 
 impl PlanPreview {
@@ -134,6 +138,7 @@ impl PlanPreview {
             forecast: Forecast::Ready,
             checks: Vec::new(),
             steps: Vec::new(),
+            finalize_first: None,
         }
     }
 

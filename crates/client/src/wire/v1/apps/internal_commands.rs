@@ -43,4 +43,20 @@ pub struct InternalCommands {
     /// Whether a change with steps is open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_open_steps: bool,
+    /// The versions that a revert can restore, oldest first. Nodes before release 0.5.0 omit them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revert_targets: Vec<RevertTarget>,
+}
+
+/// A version that a revert can restore.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RevertTarget {
+    /// The version's number.
+    pub version: u32,
+    /// The change to revert. Its revert also reverts the later changes.
+    pub change: u64,
+    /// Whether that change has a migration. Below level 5, every change is treated as having one.
+    pub has_migration: bool,
 }

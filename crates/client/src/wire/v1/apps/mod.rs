@@ -20,7 +20,7 @@ pub use change::{
     Planned, RevertCause, RevertedAt, Stage, StepRequest, StepTaken, WithoutRequest,
 };
 pub use dry_run::{Forecast, PlanCheck, PlanPreview, PlanStep, Verdict};
-pub use internal_commands::InternalCommands;
+pub use internal_commands::{InternalCommands, RevertTarget};
 pub use manifest::{
     AppManifest, CommandDeclaration, DifferenceSpec, DowncastSpec, IndexSpec, ManifestError, MoveDeclaration, Named,
     SchemaSpec, StepDeclaration, StreamSpec, TableDeclaration, TableList, UpcastSpec,

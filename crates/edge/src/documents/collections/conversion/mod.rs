@@ -118,9 +118,16 @@ pub(crate) async fn show(
     if running.switched && may_read {
         let found = shown.discards.insert(DroppedValues::default());
         found.table = name;
-        found.is_complete = step_preview::scan(&api, APPLICATION, Bytes::new(), step_preview::PAGE_ROWS_MAX, found)
-            .await?
-            .is_none();
+        found.is_complete = step_preview::scan(
+            &api,
+            APPLICATION,
+            None,
+            Bytes::new(),
+            step_preview::PAGE_ROWS_MAX,
+            found,
+        )
+        .await?
+        .is_none();
     }
     Ok(Json(shown))
 }

@@ -4,10 +4,12 @@
 //!
 //! Of the automatic reverts, only the deadline matters. Commands trigger the others, and a fenced cluster runs none.
 
+use std::collections::BTreeMap;
+
 use client::wire::{ApplicationInfo, ChangeRecord, Code, RetainedTable, Stage, TableSpec};
 use client::{Admin, Error};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{ChangeId, DOCUMENTS, Index, Version};
+use machine::{Catalog, DOCUMENTS, Index, Version};
 
 use super::previous_values::{Count, Progress};
 use super::{Assessment, Inventory};
@@ -35,27 +37,63 @@ pub(super) async fn fetch(
             && is_followed
             && !assessment.catalog.is_builtin_documents(name)
         {
-            reads.push(fetch_one(source, id, known));
+            reads.push(fetch_stack(source, name, id, known));
         }
     }
     let upgrades = futures::future::try_join_all(reads).await?;
     Ok(upgrades.into_iter().flatten().collect())
 }
 
+/// Reads an application's open upgrades. Only the one with a migration can have values to count.
+async fn fetch_stack(
+    source: &Admin,
+    name: &str,
+    newest: u64,
+    known: &[OpenUpgrade],
+) -> Result<Vec<OpenUpgrade>, Error> {
+    let targets = match source.internal_commands(name).await {
+        Err(error) if matches!(error.code(), Code::NotFound | Code::UnknownApplication) => Vec::new(),
+        declared => declared?.revert_targets,
+    };
+    if targets.is_empty() {
+        return Ok(Vec::from_iter(fetch_one(source, newest, known).await?));
+    }
+    let reads = targets.iter().map(async |target| {
+        if target.has_migration {
+            return fetch_one(source, target.change, known).await;
+        }
+        let (tables, progress) = (BTreeMap::new(), Progress::Complete);
+        let count = Count { tables, progress };
+        Ok(fetch_switched(source, target.change)
+            .await?
+            .map(|change| OpenUpgrade { change, count }))
+    });
+    Ok(futures::future::try_join_all(reads)
+        .await?
+        .into_iter()
+        .flatten()
+        .collect())
+}
+
 async fn fetch_one(source: &Admin, id: u64, known: &[OpenUpgrade]) -> Result<Option<OpenUpgrade>, Error> {
-    let change = source.change(id).await?;
-    if change.stage == Stage::Finalized {
+    let Some(change) = fetch_switched(source, id).await? else {
         return Ok(None);
-    }
-    if change.stage != Stage::Switched {
-        // The response is stale, or a revert has outdated the inventory.
-        let reason = format!("the stage of change {id} at the source has changed during the check: try again");
-        return Err(Error::Unavailable(reason));
-    }
+    };
     let counted = known.iter().find(|it| (it.change.id, it.change.to) == (id, change.to));
     let mut count = counted.map_or_else(Count::new, |it| it.count.clone());
     count.advance(source, &change).await?;
     Ok(Some(OpenUpgrade { change, count }))
+}
+
+/// Returns `None` if the change has been finalized.
+async fn fetch_switched(source: &Admin, id: u64) -> Result<Option<ChangeRecord>, Error> {
+    let change = source.change(id).await?;
+    if change.stage != Stage::Switched && change.stage != Stage::Finalized {
+        // The response is stale, or a revert has outdated the inventory.
+        let reason = format!("the stage of change {id} at the source has changed during the check: try again");
+        return Err(Error::Unavailable(reason));
+    }
+    Ok(Some(change).filter(|change| change.stage == Stage::Switched))
 }
 
 /// Returns whether the source converts a migrated collection. It can start that only while no migration reads its journal.
@@ -83,6 +121,8 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
             message.to_owned(),
         ));
     }
+    let names = source.applications.iter().map(|application| &application.name);
+    findings.extend(names.filter_map(|name| ended_targets(catalog, name, &source.upgrades)));
     for upgrade in &source.upgrades {
         let (name, from) = (&upgrade.change.application, upgrade.change.from.map(Version));
         let own = catalog.active_version(name).map(|own| own.manifest.version);
@@ -108,20 +148,30 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
     findings
 }
 
+/// Names the source's revert targets that this cluster can neither run nor restore.
+fn ended_targets(catalog: &Catalog, name: &str, upgrades: &[OpenUpgrade]) -> Option<Finding> {
+    let mut own = Vec::from_iter(catalog.switched_changes(name).filter_map(|(.., upgrade)| upgrade.from));
+    own.extend(catalog.active_version(name).map(|active| active.manifest.version));
+    let changes = upgrades.iter().map(|it| &it.change).filter(|it| it.application == name);
+    let ended = changes
+        .filter_map(|change| change.from)
+        .filter(|it| !own.contains(&Version(*it)));
+    let versions = Vec::from_iter(ended.map(|version| version.to_string())).join(", ");
+    (!versions.is_empty()).then(|| {
+        let message = format!(
+            "the destination cannot revert {name} to version {versions}, because only the source has that revert target"
+        );
+        Finding::new("revert_targets", FindingStatus::Note, name, message)
+    })
+}
+
 /// Returns whether this cluster retains the values of an upgrade itself, or `None` if its level does not record that. It
 /// does if it has the same upgrade open, and had received every write of the previous version before its own switch.
 fn has_own_values(assessment: Assessment<'_>, change: &ChangeRecord) -> Option<bool> {
     let (catalog, name) = (assessment.catalog, &change.application);
-    let own = catalog.applications.get(name).and_then(|it| it.reversible);
-    let is_same = |id: &ChangeId| {
-        catalog
-            .upgrade(*id)
-            .is_some_and(|it| it.from == change.from.map(Version))
-    };
-    let Some((own, switch)) = own
-        .filter(|id| assessment.is_revert() && is_same(id))
-        .zip(change.switch_index)
-    else {
+    let mut own = catalog.switched_changes(name);
+    let own = own.find(|(.., upgrade)| assessment.is_revert() && upgrade.from == change.from.map(Version));
+    let Some(((own, ..), switch)) = own.zip(change.switch_index) else {
         return Some(false);
     };
     let mut migrations = assessment.following().filter(|(_, it)| it.plan.application == *name);
@@ -214,7 +264,9 @@ impl OpenUpgrade {
                 ..self.loss(table, "may retain values")
             }));
         }
-        for old in tables_of(application, change.from) {
+        let new = tables_of(application, Some(change.to));
+        let old = tables_of(application, change.from).iter();
+        for old in old.filter(|old| new.iter().all(|new| new.name != old.name)) {
             if (retained.iter()).any(|it| it.application == change.application && it.table == old.name) {
                 findings.push(self.loss(&old.name, "retains rows"));
             }
