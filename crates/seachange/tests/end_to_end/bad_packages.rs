@@ -399,9 +399,12 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     line.ok(&["app", "upgrade", "ledger", &ledger_2]);
     let again = line.ok(&["app", "upgrade", "ledger", &ledger_2]);
     assert!(again.contains("seachange change revert"), "{again}");
-    let second = upgrade(&app("ledger-3"));
+    let second = line.fails(
+        6,
+        &["app", "upgrade", "ledger", &text_of(&app("ledger-3")), "--finalize"],
+    );
     let running = format!("change {}", line.last_change().id);
-    assert_mentions(&second, &["(change_running)", &running, "switched"]);
+    assert_mentions(&second, &["(change_running)", &running, "still open"]);
     let shown: Value = serde_json::from_str(&line.ok(&["app", "show", "ledger", "--json"])).unwrap();
     line.ok(&["change", "finalize", &shown["reversible"].to_string()]);
     let refused = upgrade(&app("ledger-1"));

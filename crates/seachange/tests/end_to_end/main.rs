@@ -58,6 +58,7 @@ mod send_file;
 mod served;
 mod settings;
 mod signed;
+mod stacked_releases;
 mod steps;
 mod switch;
 mod tables;

@@ -2,7 +2,11 @@
 
 use std::path::Path;
 
-use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use environment::Environment;
+use seachange::demo::local_cluster::LocalCluster;
+
+use crate::binary::{CommandLine, app, assert_mentions, cluster, start_cluster};
+use crate::releases::V0_4_0;
 use crate::served::json_of;
 use crate::wait::until;
 
@@ -63,8 +67,9 @@ async fn destructive_changes_need_the_flag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
 async fn previous_change_is_finalized_only_as_declared() {
-    let ((cluster, _), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let ((cluster, _), directory) = (level_4_cluster().await, tempfile::tempdir().unwrap());
     let (line, root) = (CommandLine::of(&cluster), directory.path());
     let apply = ["apply", root.to_str().unwrap()];
     std::fs::copy(app("counter-wat").join("counter.wasm"), root.join("counter.wasm")).unwrap();
@@ -119,6 +124,15 @@ async fn previous_change_is_finalized_only_as_declared() {
     assert_mentions(&line.run(&["diff", apply[1]]).out, &["was aborted"]);
 }
 
+/// Starts a cluster in which every upgrade must be finalized before the next one.
+async fn level_4_cluster() -> (LocalCluster, Environment) {
+    let environment = environment::real::environment();
+    (
+        start_cluster(&V0_4_0.program(), 1, &[], &environment).await,
+        environment,
+    )
+}
+
 /// Writes a project with a version of the counter, whose refusal contains the four-letter `word`.
 fn declare_counter(root: &Path, version: u32, word: &str, table: &str, rollout: &str) {
     let mut module = std::fs::read(app("counter-wat").join("counter.wasm")).unwrap();
@@ -134,8 +148,9 @@ fn declare_counter(root: &Path, version: u32, word: &str, table: &str, rollout: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
 async fn failed_checks_leave_previous_change_open() {
-    let ((cluster, environment), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let ((cluster, environment), directory) = (level_4_cluster().await, tempfile::tempdir().unwrap());
     let (line, root) = (CommandLine::of(&cluster), directory.path());
     let apply = ["apply", root.to_str().unwrap()];
     for version in [1, 2] {
@@ -185,8 +200,9 @@ async fn failed_checks_leave_previous_change_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
 async fn interrupted_trial_is_resumed_or_replaced() {
-    let ((cluster, environment), directory) = (cluster(1).await, tempfile::tempdir().unwrap());
+    let ((cluster, environment), directory) = (level_4_cluster().await, tempfile::tempdir().unwrap());
     let (line, root) = (CommandLine::of(&cluster), directory.path());
     let apply = ["apply", root.to_str().unwrap()];
     for version in [1, 2] {

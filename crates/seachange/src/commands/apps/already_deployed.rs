@@ -2,7 +2,7 @@
 //! after a timeout.
 
 use client::Admin;
-use client::wire::{AppManifest, ApplicationInfo, ChangeRecord, CodeSource};
+use client::wire::{AppManifest, ApplicationInfo, ChangeRecord, CodeSource, Stage};
 
 use super::package::{Package, PackagedCode};
 
@@ -37,14 +37,21 @@ pub(crate) async fn find(
         let change = change.filter(|change| change.to == version);
         return Ok(Some(AlreadyDeployed::Active(change.map(Box::new))));
     }
-    let Some(id) = app.change else { return Ok(None) };
-    let change = admin.change(id).await?;
-    if app.reversible == Some(id) {
-        // Only a replacement can be in progress while a change is open.
-        let mut changes = admin.changes().await?.changes.into_iter();
-        let replacement = changes.find(|it| it.application == app.name && it.to == version && !it.stage.is_final());
-        return Ok(replacement.map(|change| AlreadyDeployed::InProgress(Box::new(change))));
+    if app.change.is_none() {
+        return Ok(None);
     }
+    // The application's record names only one of its open changes.
+    let mut changes = admin.changes().await?.changes.into_iter();
+    let is_upcoming = |stage| matches!(stage, Stage::Preparing | Stage::Ready);
+    let upcoming = changes.find(|it| it.application == app.name && it.to == version && is_upcoming(it.stage));
+    if let Some(change) = upcoming {
+        return Ok(Some(AlreadyDeployed::InProgress(Box::new(change))));
+    }
+    // The change may have switched since the record was read.
+    let Some(id) = app.change.filter(|id| app.reversible != Some(*id)) else {
+        return Ok(None);
+    };
+    let change = admin.change(id).await?;
     Ok((change.to == version).then(|| AlreadyDeployed::InProgress(Box::new(change))))
 }
 

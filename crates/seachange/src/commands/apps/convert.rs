@@ -56,7 +56,8 @@ impl ConvertArguments {
         for index in app.indexes.iter().filter(|index| index.done_ms.is_none()) {
             output::line(describe_index_build(index))?;
         }
-        let mut pending = pending_conversions(&app);
+        let migration = open_migration(&admin, &app).await;
+        let mut pending = pending_conversions(&app, migration);
         if let Some(change) = app.change {
             // The blockers are optional here, so ignore a caller who may not see them.
             let blockers = admin.change(change).await.map(|it| it.blockers).unwrap_or_default();
@@ -67,7 +68,7 @@ impl ConvertArguments {
             return output::line(format!("No rows of {} need to be converted.", self.app));
         }
         for conversion in &app.conversions {
-            let state = match (conversion.done_ms, wait_reason(&app, conversion)) {
+            let state = match (conversion.done_ms, wait_reason(&app, migration, conversion)) {
                 (Some(_), _) if conversion.paused => {
                     "done; paused, so the next conversion will wait for --resume".to_owned()
                 }
@@ -126,14 +127,25 @@ fn prefix_before_digits(key: &str) -> Option<&str> {
         .map(|at| &key[..at])
 }
 
+/// Returns the revertible change that pauses the conversions. On a node of an earlier release, every such change does.
+async fn open_migration(admin: &Admin, app: &ApplicationInfo) -> Option<u64> {
+    let newest = app.reversible?;
+    let declared = admin.internal_commands(&app.name).await;
+    let targets = declared.map(|it| it.revert_targets).unwrap_or_default();
+    if targets.is_empty() {
+        return Some(newest);
+    }
+    Some(targets.iter().find(|target| target.has_migration)?.change)
+}
+
 /// Describes the tables whose conversion to the active version's shape has not started, because the upgrade can still
 /// be reverted.
-fn pending_conversions(app: &ApplicationInfo) -> Vec<String> {
+fn pending_conversions(app: &ApplicationInfo, migration: Option<u64>) -> Vec<String> {
     let manifest = |number: u32| {
         let mut versions = app.versions.iter().map(|version| &version.manifest);
         versions.find(|manifest| manifest.version == number)
     };
-    let (Some(change), Some(now)) = (app.reversible, app.in_force.and_then(manifest)) else {
+    let (Some(change), Some(now)) = (migration, app.in_force.and_then(manifest)) else {
         return Vec::new();
     };
     let shape_of = |number: u32, table: &str| {
@@ -159,8 +171,8 @@ fn pending_conversions(app: &ApplicationInfo) -> Vec<String> {
 }
 
 /// Returns the reason why an unfinished conversion is not running, if any.
-fn wait_reason(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String> {
-    match (&app.removed, app.reversible) {
+fn wait_reason(app: &ApplicationInfo, migration: Option<u64>, conversion: &ConversionRecord) -> Option<String> {
+    match (&app.removed, migration) {
         (Some(_), _) => Some(format!("waiting, because {} was removed", app.name)),
         (None, Some(change)) => Some(format!("waiting, because change {change} can still be reverted")),
         (None, None) => conversion.paused.then(|| "paused".to_owned()),

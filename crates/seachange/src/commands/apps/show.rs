@@ -63,6 +63,10 @@ impl ShowArguments {
         let mut text = describe(&app);
         if !self.cluster.json {
             let version = self.version.or(app.in_force).unwrap_or_default();
+            if app.reversible.is_some() {
+                let targets = super::change::targets::fetch_description(&admin, &self.app).await;
+                text.extend(targets.map(|targets| format!("\n{targets}")));
+            }
             text += &calls::describe_application(&admin, &self.app, version).await?;
             text += &remainders::describe_application(&admin, &self.app, &environment).await;
         }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::wire::{ApplicationInfo, ChangeRecord, Code, PlanPreview, RehearsalRequest, Stage, Verdict};
+use machine::Feature;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
@@ -14,7 +15,7 @@ use super::{Target, trial};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::commands::apps::already_deployed::{self, AlreadyDeployed};
-use crate::commands::apps::change_progress::Stuck;
+use crate::commands::apps::change_progress::{Stuck, is_passed};
 use crate::commands::apps::package::{Package, PlanOptions};
 use crate::commands::apps::rehearsal::is_trial;
 use crate::commands::apps::{dry_run, rehearsal, repeated};
@@ -122,23 +123,18 @@ async fn compare_with<'a>(
             },
         }
     }
+    // From level 5, the dry run names the change to finalize, if there is one.
+    if previous.is_some() && admin.status().await?.level >= Feature::StackedReleases.level().0 {
+        previous = None;
+    }
     let mut changes = admin.changes().await?.changes;
     changes.retain(|it| it.application == name);
     let running = changes.iter().find(|it| is_preparing(it) && !is_trial(it));
     // Without a previous change, the dry run reports it.
     difference.blockers.extend(previous.and(running).map(in_progress));
-    let aborted = changes
-        .iter()
-        .rfind(|it| it.to == version && it.stage == Stage::Aborted);
-    difference
-        .warnings
-        .extend(aborted.filter(|it| !trial::has_passed(it)).map(|it| {
-        format!(
-            "change {} to version {version} was aborted. If you rejected that version, withdraw it from the project",
-            it.id
-        )
-    }));
+    difference.warnings.extend(abort_warning(&changes, version));
     let preview = check(&package, &options, previous.is_some(), &mut difference, target).await?;
+    let previous = previous.or(preview.finalize_first);
     let mut finalization = None;
     if let Some((id, app)) = previous.zip(app).filter(|_| difference.blockers.is_empty()) {
         finalization = Finalization::check(id, app, declared.finalize_previous_after, &mut difference, target).await?;
@@ -149,6 +145,16 @@ async fn compare_with<'a>(
             .await?;
     }
     Ok(difference.with_work(async move { deploy(&package, &options, finalization, target).await }))
+}
+
+fn abort_warning(changes: &[ChangeRecord], version: u32) -> Option<String> {
+    let aborted = changes
+        .iter()
+        .rfind(|it| it.to == version && it.stage == Stage::Aborted);
+    let id = aborted.filter(|it| !trial::has_passed(it))?.id;
+    Some(format!(
+        "change {id} to version {version} was aborted. If you rejected that version, withdraw it from the project"
+    ))
 }
 
 /// Deploys a version and waits for its switch. If a concurrent run has planned the same version, waits for that change.
@@ -202,6 +208,7 @@ async fn check(
     target: &Target<'_>,
 ) -> anyhow::Result<PlanPreview> {
     let preview = dry_run::preview(&target.admin, package, options, target.environment).await?;
+    let has_previous = has_previous || preview.finalize_first.is_some();
     for check in &preview.checks {
         match check.verdict {
             Verdict::Refused if !has_previous || check.name != "no_other_change" => {
@@ -242,7 +249,7 @@ fn with_inline_remedy(error: &anyhow::Error) -> String {
 /// Reports a change that is about to replace the declared version.
 async fn competing_change<'a>(name: &'a str, target: &Target<'_>) -> anyhow::Result<Option<Difference<'a>>> {
     let mut changes = target.admin.changes().await?.changes.into_iter();
-    let found = changes.find(|it| it.application == name && is_preparing(it));
+    let found = changes.find(|it| it.application == name && is_preparing(it) && !is_passed(it));
     Ok(found.and_then(|it| Difference::new("application", name, true).blocked(in_progress(&it))))
 }
 

@@ -1,4 +1,5 @@
-//! The finalization of an application's previous upgrade, which must precede the next one.
+//! The finalization of an application's previous upgrade, which must precede the next one. From level 5, only an open
+//! migration must precede another one.
 
 use std::time::Duration;
 
@@ -34,10 +35,13 @@ impl Finalization {
         target: &Target<'_>,
     ) -> anyhow::Result<Option<Self>> {
         let change = target.admin.change(id).await?;
-        let switched_ms = latest_switch_ms(&change, &app.history).unwrap_or(u64::MAX);
+        let switched_ms = latest_switch_ms(&change, app.reversible == Some(id), &app.history).unwrap_or(u64::MAX);
         let age = Duration::from_secs(target.environment.clock.wall_ms().saturating_sub(switched_ms) / 1000);
         let name = &change.application;
         let obstacle = match after {
+            None if app.reversible != Some(id) => {
+                format!("is still open: run `seachange change finalize {id}`, or set finalize_previous_after")
+            }
             None => format!("is still open: run `seachange change finalize {name}`, or set finalize_previous_after"),
             Some(_) if change.confirm_by_ms.is_some() => {
                 format!("is not confirmed: run `seachange change confirm {name}`, or revert it")
@@ -71,7 +75,7 @@ impl Finalization {
     }
 
     /// Requires a trial if the next version has checks that its dry run, `preview`, cannot decide. If the cluster cannot run
-    /// a trial, the finalization is destructive.
+    /// a trial, as beside an open migration, the finalization is destructive.
     pub async fn add_trial(
         &mut self,
         next: &Package,
@@ -85,7 +89,10 @@ impl Finalization {
         if checks.is_empty() {
             return Ok(());
         }
-        if let Some(obstacle) = trial::obstacle(next, options, target).await? {
+        if preview.finalize_first.is_some() {
+            let effect = format!("change {id} is finalized before the checks of version {version} ({checks})");
+            difference.destructive.push(effect);
+        } else if let Some(obstacle) = trial::obstacle(next, options, target).await? {
             difference.destructive.push(format!(
                 "change {id} is finalized before the checks of version {version} ({checks}). A trial is not possible: {obstacle}"
             ));
@@ -138,7 +145,8 @@ impl Finalization {
             (None, None) => {}
         }
         // The comparison may be as old as the trial and the run's earlier changes.
-        if !target.allow_destructive
+        let name = &next.manifest.application;
+        if !target.allows_destructive(name)
             && let Some(finding) = findings(self.change, target).await?.first()
         {
             let what = format!(
@@ -146,12 +154,12 @@ impl Finalization {
                 self.change,
                 output::one_line(finding)
             );
-            let remedy = "To accept that, add --allow-destructive.";
+            let remedy = format!("To accept that, add --allow-destructive={name}.");
             return Err(CliError::new(Exit::Blocked, what, remedy)
                 .with_code("destructive")
                 .into());
         }
-        if target.allow_destructive && !self.is_previewed {
+        if target.allows_destructive(name) && !self.is_previewed {
             for finding in findings(self.change, target).await? {
                 output::progress(format!("warning: {}", output::one_line(&finding)));
             }
@@ -162,8 +170,14 @@ impl Finalization {
 }
 
 /// Returns the time at which the open change's current version became active. A replacement has a later switch than the change.
-fn latest_switch_ms(change: &ChangeRecord, switches: &[VersionSwitch]) -> Option<u64> {
-    let index = switches.last()?.index;
+/// Unless the change `is_newest`, the later switches belong to other releases.
+fn latest_switch_ms(change: &ChangeRecord, is_newest: bool, switches: &[VersionSwitch]) -> Option<u64> {
+    let is_own = |it: &&VersionSwitch| is_newest && it.version == change.to && Some(it.index) >= change.switch_index;
+    let index = switches
+        .iter()
+        .find(is_own)
+        .map(|it| it.index)
+        .or(change.switch_index)?;
     change.history.iter().find(|it| it.index >= index).map(|it| it.time_ms)
 }
 
@@ -225,6 +239,8 @@ mod tests {
         });
         let switches = json!([{"index": 7, "version": 2}, {"index": 9, "version": 3}]);
         let switches: Vec<VersionSwitch> = from_value(switches).unwrap();
-        assert_eq!(latest_switch_ms(&from_value(change).unwrap(), &switches), Some(300));
+        let change = from_value(change).unwrap();
+        assert_eq!(latest_switch_ms(&change, true, &switches), Some(300));
+        assert_eq!(latest_switch_ms(&change, false, &switches), Some(200));
     }
 }

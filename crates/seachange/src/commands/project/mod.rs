@@ -40,9 +40,10 @@ pub struct DiffArguments {
     /// Project file, or its directory
     #[arg(default_value = FILE_NAME, value_parser = home::path())]
     file: PathBuf,
-    /// Allow shorter retention or expiry, the removal of rules and grants, and a finalization that discards values or precedes a check
-    #[arg(long)]
-    allow_destructive: bool,
+    /// Allow shorter retention or expiry, the removal of rules and grants, and a finalization that discards values or precedes a check.
+    /// Allow that only for some objects with `--allow-destructive=NAME,...`
+    #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
+    allow_destructive: Option<Vec<String>>,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
@@ -68,10 +69,16 @@ struct Target<'a> {
     admin: Admin,
     flags: &'a ClusterFlags,
     environment: &'a Environment,
-    allow_destructive: bool,
+    /// The names after `--allow-destructive`, if it is given. An empty list stands for all objects.
+    allow_destructive: Option<&'a [String]>,
 }
 
 impl Target<'_> {
+    fn allows_destructive(&self, name: &str) -> bool {
+        self.allow_destructive
+            .is_some_and(|names| names.is_empty() || names.iter().any(|allowed| allowed == name))
+    }
+
     /// Returns a watch for a change that is known to exist.
     fn watch(&self) -> Watch {
         let shown = if self.flags.json {
@@ -109,7 +116,7 @@ impl DiffArguments {
         let (project, target) = (Project::read(&self.file)?, self.target(&environment)?);
         let differences = self.compare(&project, &target).await?;
         self.print_json(&differences)?;
-        self.require_unblocked(&differences)?;
+        require_unblocked(&differences, &target)?;
         if differences.is_empty() {
             return Ok(());
         }
@@ -127,7 +134,7 @@ impl DiffArguments {
             admin: self.cluster.admin(environment)?,
             flags: &self.cluster,
             environment,
-            allow_destructive: self.allow_destructive,
+            allow_destructive: self.allow_destructive.as_deref(),
         })
     }
 
@@ -158,30 +165,30 @@ impl DiffArguments {
         }
         Ok(())
     }
+}
 
-    fn require_unblocked(&self, differences: &[Difference<'_>]) -> Result<(), CliError> {
-        if let Some((blocked, reason)) = differences.iter().find_map(|it| Some((it, it.blockers.first()?))) {
-            return Err(CliError::new(
-                Exit::Blocked,
-                format!("nothing was changed: {} {}: {reason}", blocked.kind, blocked.name),
-                "",
-            ));
-        }
-        match differences
-            .iter()
-            .find(|it| !it.destructive.is_empty() && !self.allow_destructive)
-        {
-            Some(it) => Err(CliError::new(
-                Exit::Blocked,
-                format!(
-                    "nothing was changed, because the change of {} {} is destructive",
-                    it.kind, it.name
-                ),
-                "Correct the file, or add --allow-destructive.",
-            )
-            .with_code("destructive")),
-            None => Ok(()),
-        }
+fn require_unblocked(differences: &[Difference<'_>], target: &Target<'_>) -> Result<(), CliError> {
+    if let Some((blocked, reason)) = differences.iter().find_map(|it| Some((it, it.blockers.first()?))) {
+        return Err(CliError::new(
+            Exit::Blocked,
+            format!("nothing was changed: {} {}: {reason}", blocked.kind, blocked.name),
+            "",
+        ));
+    }
+    match differences
+        .iter()
+        .find(|it| !it.destructive.is_empty() && !target.allows_destructive(it.name))
+    {
+        Some(it) => Err(CliError::new(
+            Exit::Blocked,
+            format!(
+                "nothing was changed, because the change of {} {} is destructive",
+                it.kind, it.name
+            ),
+            format!("Correct the file, or add --allow-destructive={}.", it.name),
+        )
+        .with_code("destructive")),
+        None => Ok(()),
     }
 }
 
@@ -210,7 +217,7 @@ impl ApplyArguments {
                 ));
             }
         }
-        self.project.require_unblocked(differences)?;
+        require_unblocked(differences, target)?;
         let (accepted, check) = ("apply has started".to_owned(), "seachange diff".to_owned());
         let waiter = Waiter::start(&target.admin, target.environment, accepted, check).await;
         for difference in differences {

@@ -178,6 +178,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(compare_schemas(cluster)),
     },
     Step {
+        name: "stack",
+        features: &[Feature::StackedReleases],
+        run: |cluster| Box::pin(stack_releases(cluster)),
+    },
+    Step {
         name: "malformed",
         features: &[Feature::MalformedTimers],
         run: |cluster| Box::pin(fail_malformed_timer(cluster)),
@@ -396,6 +401,25 @@ async fn replace_version(cluster: &mut LocalCluster) {
     line.ok(&["send", "savings", "open", r#"{"id":"b","owner":"Ada L","balance":8}"#]);
     line.ok(&["change", "revert", &change]);
     assert_eq!(json_of(&line.ok(&["get", "savings", "accounts", "b"]))["balance"], 8);
+}
+
+/// Installs a third ledger, and leaves two of its releases open.
+async fn stack_releases(cluster: &mut LocalCluster) {
+    let line = CommandLine::of(cluster);
+    for version in 1..=3 {
+        let package = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
+            manifest
+                .replace("\"ledger\"", "\"bonds\"")
+                .replace("ledger.transfers", "bonds.transfers")
+                .replace("version = 1", &format!("version = {version}"))
+        });
+        let command: &[&str] = if version == 1 {
+            &["install"]
+        } else {
+            &["upgrade", "bonds"]
+        };
+        line.ok(&[&["app"], command, &[package.path().to_str().unwrap()]].concat());
+    }
 }
 
 /// Gives the second ledger row schemas, and leaves the marker of a reverted version's field.

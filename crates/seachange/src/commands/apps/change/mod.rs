@@ -4,6 +4,7 @@ mod losses;
 mod preview;
 mod selector;
 mod splits;
+pub(crate) mod targets;
 
 use client::Admin;
 use client::wire::{
@@ -35,10 +36,10 @@ pub enum Command {
     /// Accept the findings that block a change's switch or revert
     #[command(after_help = "Example:\n  seachange change approve 15 --reason 'the new rounding'")]
     Approve(StepArguments),
-    /// Roll back to the previous version, keeping all writes made since the switch
-    #[command(after_help = "Example:\n  seachange change revert 15")]
-    Revert(DryRunArguments),
-    /// Make a change permanent, so that it can no longer be reverted
+    /// Roll back to the previous version or an earlier one, keeping all writes made since the switch
+    #[command(after_help = "Examples:\n  seachange change revert 15\n  seachange change revert ledger --to 3")]
+    Revert(RevertArguments),
+    /// Make a change and the application's earlier ones permanent, so that they can no longer be reverted
     #[command(after_help = "Example:\n  seachange change finalize 15")]
     Finalize(DryRunArguments),
     /// Confirm a change that would otherwise be reverted at its deadline
@@ -108,6 +109,16 @@ pub struct DryRunArguments {
     pub step: StepArguments,
 }
 
+/// Flags of `change revert`.
+#[derive(Debug, clap::Args)]
+pub struct RevertArguments {
+    /// Restore this version, by reverting all later releases
+    #[arg(long, value_name = "VERSION")]
+    pub to: Option<u32>,
+    #[command(flatten)]
+    pub revert: DryRunArguments,
+}
+
 impl Command {
     /// Runs the subcommand.
     ///
@@ -119,10 +130,12 @@ impl Command {
             Command::Show(arguments) => show(arguments, environment).await,
             Command::Watch(arguments) => watch(arguments, environment).await,
             Command::Approve(arguments) => step(arguments, Step::Approve, environment).await,
-            Command::Revert(arguments) if arguments.dry_run => {
-                preview::dry_run_revert(arguments.step, environment).await
+            Command::Revert(RevertArguments { to, revert }) if revert.dry_run => {
+                preview::dry_run_revert(revert.step, to, environment).await
             }
-            Command::Revert(arguments) => step(arguments.step, Step::Revert, environment).await,
+            Command::Revert(RevertArguments { to, revert }) => {
+                step(revert.step, Step::Revert { to }, environment).await
+            }
             Command::Finalize(arguments) if arguments.dry_run => {
                 preview::dry_run_finalize(arguments.step, environment).await
             }
@@ -137,7 +150,7 @@ impl Command {
 #[derive(Clone, Copy)]
 enum Step {
     Approve,
-    Revert,
+    Revert { to: Option<u32> },
     Confirm,
     Abort,
 }
@@ -225,6 +238,8 @@ async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Res
     }
     output::line(describe(&change, environment.clock.wall_ms()))?;
     if change.stage == Stage::Switched {
+        let targets = targets::fetch_description(&admin, &change.application).await;
+        targets.into_iter().try_for_each(output::line)?;
         let warnings = splits::warnings(&admin, &change).await?;
         warnings.iter().for_each(output::progress);
     }
@@ -403,13 +418,14 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
 async fn step(arguments: StepArguments, step: Step, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
     let change = match step {
-        Step::Revert | Step::Confirm => arguments.change.switched(&admin).await?,
+        Step::Revert { to } => targets::select(&admin, &arguments.change, to).await?,
+        Step::Confirm => arguments.change.switched(&admin).await?,
         Step::Approve | Step::Abort => arguments.change.open(&admin).await?,
     };
     let reason = arguments.reason;
     let (result, done) = match step {
         Step::Approve => (admin.approve(change, reason).await?, "approved"),
-        Step::Revert => (revert(&admin, change, reason).await?, "reverted"),
+        Step::Revert { .. } => (revert(&admin, change, reason).await?, "reverted"),
         Step::Confirm => (admin.confirm(change, reason).await?, "confirmed"),
         Step::Abort => (admin.abort(change, reason).await?, "aborted"),
     };

@@ -201,10 +201,14 @@ pub(super) async fn dry_run_finalize(arguments: StepArguments, environment: Envi
     conclude(may_lose || !report.warnings.is_empty())
 }
 
-pub(super) async fn dry_run_revert(arguments: StepArguments, environment: Environment) -> anyhow::Result<()> {
+pub(super) async fn dry_run_revert(
+    arguments: StepArguments,
+    to: Option<u32>,
+    environment: Environment,
+) -> anyhow::Result<()> {
     let StepArguments { change, cluster, .. } = arguments;
     let admin = cluster.admin(&environment)?;
-    let change = change.switched(&admin).await?;
+    let change = super::targets::select(&admin, &change, to).await?;
     let preview = admin.preview_revert(change).await.map_err(dry_run_error)?;
     let (app, version) = (&preview.application, preview.version);
     let mut lines = vec![format!(

@@ -28,7 +28,7 @@ impl FromStr for Selector {
 }
 
 impl Selector {
-    /// Selects the open change, or else the last one.
+    /// Selects the newest upcoming change, or else the newest open one, or else the last one.
     pub async fn latest(&self, admin: &Admin) -> anyhow::Result<u64> {
         self.find(admin, "change", |_| true).await
     }
@@ -61,7 +61,13 @@ impl Selector {
             .with_code("unknown_change")
         };
         Ok(changes
-            .max_by_key(|it| (!it.stage.is_final(), it.id))
+            .max_by_key(|it| {
+                (
+                    !it.stage.is_final(),
+                    matches!(it.stage, Stage::Preparing | Stage::Ready),
+                    it.id,
+                )
+            })
             .ok_or_else(missing)?
             .id)
     }

@@ -11,7 +11,7 @@ use client::wire::{ChangeRecord, HealthCode, Stage};
 use environment::{Environment, Instant, TimedOut, timeout};
 pub use server::operator::explanation::contact_lost;
 
-pub(crate) use self::stuck::Stuck;
+pub(crate) use self::stuck::{Stuck, is_passed};
 use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 use crate::cli::output::{self, Panel};

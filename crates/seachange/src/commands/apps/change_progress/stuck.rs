@@ -20,6 +20,8 @@ enum Cause {
     UnfitRows(Blocker),
     /// A node cannot run the new version, usually because the module is faulty.
     NodeNotReady(String),
+    /// The switch would undo a later release.
+    Passed,
 }
 
 impl Stuck {
@@ -33,7 +35,8 @@ impl Stuck {
             .and_then(|rehearsal| failed_rehearsal(record, rehearsal))
             .or_else(|| record.verified.iter().find_map(failed_verification))
             .or_else(|| unfit_rows(record))
-            .or_else(|| node_not_ready(record))?;
+            .or_else(|| node_not_ready(record))
+            .or_else(|| is_passed(record).then_some(Cause::Passed))?;
         Some(Stuck { id: record.id, cause })
     }
 
@@ -41,7 +44,7 @@ impl Stuck {
     pub fn describe_aborted(&self) -> String {
         match &self.cause {
             Cause::UnfitRows(blocker) => format!("change {} was blocked: {}", self.id, compat::unfit_rows(blocker)),
-            Cause::Nondeterministic { .. } | Cause::NeedsDecision(_) | Cause::NodeNotReady(_) => {
+            Cause::Nondeterministic { .. } | Cause::NeedsDecision(_) | Cause::NodeNotReady(_) | Cause::Passed => {
                 self.describe("was blocked")
             }
         }
@@ -58,6 +61,9 @@ impl Stuck {
                 format!("change {id} {blocked}, because {problem}")
             }
             Cause::UnfitRows(blocker) => format!("change {id} {blocked}: {}", blocker.what),
+            Cause::Passed => {
+                format!("change {id} {blocked}, because it would undo a release that was deployed during its backfill")
+            }
         }
     }
 
@@ -68,6 +74,10 @@ impl Stuck {
             Cause::NeedsDecision(_) => format!(
                 "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
                  change abort {id}"
+            ),
+            Cause::Passed => format!(
+                "Deploy a later version with the same migrations and indexes, which takes the backfill over. To abort: \
+                 seachange change abort {id}"
             ),
             Cause::UnfitRows(_) => format!(
                 "The change continues once these rows are fixed: seachange change watch {id}    To abort: seachange \
@@ -118,6 +128,11 @@ fn failed_verification(rows: &VerifiedRecord) -> Option<Cause> {
         "{} of {} stored rows did not survive conversion to the new shape and back{first}",
         rows.failed, rows.rows
     )))
+}
+
+/// Returns whether a later release has passed the change during its backfill.
+pub(crate) fn is_passed(record: &ChangeRecord) -> bool {
+    record.blockers.iter().any(|blocker| blocker.code == "passed")
 }
 
 fn unfit_rows(record: &ChangeRecord) -> Option<Cause> {

@@ -47,6 +47,10 @@ pub(super) fn describe(view: &View) -> String {
         parts.push(applications(&view.applications));
     }
     for app in &view.applications {
+        parts.extend(crate::commands::apps::change::targets::describe(
+            &view.changes,
+            &app.name,
+        ));
         let describe = |warning| format!("Warning: {warning}. See `seachange app show {}`.", app.name);
         parts.extend(app.warnings.iter().map(describe));
     }
