@@ -18,7 +18,7 @@ pub fn plan(seed: u64) -> Script {
     let mut plan = Plan::new(rng, nodes + second_nodes, length);
     let share = [250, 500, 750][plan.rng.index(3)];
     let mut enabled = Operation::ALL.to_vec();
-    enabled.retain(|_| plan.rng.per_mille(share));
+    enabled.retain(|operation| *operation != Operation::Release && plan.rng.per_mille(share));
     plan.draw_operations(&enabled);
     if plan.rng.per_mille(800) {
         plan.draw_cutovers(&enabled);
@@ -33,6 +33,7 @@ pub fn plan(seed: u64) -> Script {
             plan.add(kind, at);
         }
     }
+    plan.draw_releases(Rng::new(seed, "releases"));
     plan.push(length, Action::Heal);
     let workload = match (plan.rng.flip(), LOSSY.iter().any(|it| enabled.contains(it))) {
         (false, _) => Workload::Witness,
@@ -59,6 +60,19 @@ impl Plan {
                 let at = self.rng.below(self.length);
                 self.push(at, Action::Operate(*operation));
             }
+        }
+    }
+
+    /// Draws releases without a migration, some of which closely follow an upgrade in order to pass its backfill.
+    fn draw_releases(&mut self, mut rng: Rng) {
+        let count = if rng.per_mille(300) { rng.between(1, 4) } else { 0 };
+        for _ in 0..count {
+            let at = rng.below(self.length - 2 * SECOND);
+            if rng.flip() {
+                self.push(at, Action::Operate(Operation::Upgrade));
+                self.push(at + 2 * SECOND, Action::Operate(Operation::Upgrade));
+            }
+            self.push(at + rng.below(SECOND / 2), Action::Operate(Operation::Release));
         }
     }
 

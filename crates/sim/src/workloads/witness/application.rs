@@ -1,6 +1,7 @@
 //! The witness application. Each `write` leaves two rows, an index entry, an event, a timer and a call with its id.
 //!
 //! Version 2 drops a field with a new shape, a step or a migration, version 3 moves a table, and version 4 adds an index.
+//! Each of them has several releases with the same code, whose manifests are numbered from ten times the version.
 
 use client::wire::AppManifest;
 use host::NativeApplication;
@@ -12,6 +13,8 @@ use serde_json::{Value, json};
 pub(super) const APPLICATION: &str = "witness";
 pub(super) const EVENTS: &str = "witness.events";
 pub(super) const VERSION_MAX: u32 = 4;
+/// The number of releases of each version.
+pub(super) const RELEASES: u32 = 10;
 /// The status that version 1 writes, and that no later version can represent.
 pub(super) const STATUS: &str = "fraud";
 /// The status with which version 1 reads a row that has none.
@@ -93,10 +96,14 @@ pub(super) struct Snapshot {
 }
 
 pub(in crate::workloads) fn versions() -> impl Iterator<Item = NativeApplication> {
-    (1..=VERSION_MAX).map(|version| NativeApplication::new(APPLICATION, Version(version), Witness { version }))
+    (RELEASES..(VERSION_MAX + 1) * RELEASES).map(|release| {
+        let version = release / RELEASES;
+        NativeApplication::new(APPLICATION, Version(release), Witness { version })
+    })
 }
 
-pub(super) fn manifest(version: u32, engine: Engine) -> anyhow::Result<AppManifest> {
+pub(super) fn manifest(release: u32, engine: Engine) -> anyhow::Result<AppManifest> {
+    let version = release / RELEASES;
     let shape = if version > 1 && matches!(engine, Engine::Shape) {
         ", shape = 2, converts = [1]"
     } else {
@@ -110,7 +117,7 @@ pub(super) fn manifest(version: u32, engine: Engine) -> anyhow::Result<AppManife
     let (lines, conversions) = (Witness { version }.lines(), conversions(version, engine));
     Ok(AppManifest::from_toml(&format!(
         "application = '{APPLICATION}'
-        version = {version}
+        version = {release}
         endpoints = ['bank']
         streams = [{{ name = '{EVENTS}' }}]
         commands = [
@@ -143,7 +150,7 @@ fn conversions(version: u32, engine: Engine) -> String {
         ),
     };
     let rename = match engine {
-        Engine::Shape | Engine::Step => "moves = [{ from = 'lines', to = 'items', since = 3 }]",
+        Engine::Shape | Engine::Step => "moves = [{ from = 'lines', to = 'items', since = 30 }]",
         Engine::Rows | Engine::Groups => "[[migrations]]\nname = '20270102000000_items'\nrenames = { lines = 'items' }",
     };
     [drop.as_str(), rename][..version.min(3) as usize - 1].join("\n")

@@ -68,7 +68,7 @@ pub(super) async fn run(context: &Context, topics: Topics) -> Result<(), Finding
     listen(&context.environment).await?;
     let version = context.pick(&[1, 1, 1, 1, 2, 3]);
     for side in 0..2 {
-        witness.install(side, version).await;
+        witness.install(side, version * application::RELEASES).await;
     }
     context.complete();
     let clients = try_join(witness.send_over_http(), witness.send_over_kafka());

@@ -9,7 +9,7 @@ use futures::{FutureExt, select_biased};
 use machine::Feature;
 
 use super::Witness;
-use super::application::{APPLICATION, EVENTS};
+use super::application::{APPLICATION, EVENTS, RELEASES};
 use super::audit::Loss;
 use super::clusters::Side;
 use crate::oracles::watch::Finding;
@@ -41,6 +41,8 @@ macro_rules! operations {
 operations! {
     /// Upgrades one cluster or both to the next version, with a random safeguard.
     Upgrade "upgrade";
+    /// Deploys releases without a migration to one cluster or both.
+    Release "release";
     /// Reverts or aborts an open upgrade.
     Revert "revert";
     /// Finalizes an open upgrade.
@@ -115,7 +117,8 @@ impl Witness<'_> {
         let either = if is_here { serving } else { 1 - serving };
         match operation {
             Operation::Upgrade => self.upgrade(serving).await,
-            Operation::Revert => self.revert(either).await,
+            Operation::Release => self.release(serving).await,
+            Operation::Revert => self.revert(either, is_final).await,
             Operation::Finalize => self.finalize(either).await,
             Operation::Trim => self.trim(serving).await,
             Operation::Purge => self.purge(serving).await,
@@ -248,7 +251,7 @@ impl Witness<'_> {
         while let Some(side) = self.serving_without_application().await {
             let known = self.clusters.sides[side].app(APPLICATION).await;
             let last = known.ok().and_then(|app| Some(app.history.last()?.version));
-            self.try_install(side, last.unwrap_or(1)).await;
+            self.try_install(side, last.unwrap_or(RELEASES)).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use machine::Feature;
 use server::operator::package::{Package, PackagedCode, PlanOptions};
 
 use super::Witness;
-use super::application::{APPLICATION, VERSION_MAX, manifest};
+use super::application::{APPLICATION, RELEASES, VERSION_MAX, manifest};
 use super::audit::Loss;
 use super::clusters::Side;
 
@@ -20,16 +20,17 @@ impl Witness<'_> {
         }
     }
 
-    pub(super) async fn install(&self, side: Side, version: u32) {
+    pub(super) async fn install(&self, side: Side, release: u32) {
         while !self.is_installed(side).await.unwrap_or(false) {
-            self.try_install(side, version).await;
+            self.try_install(side, release).await;
         }
     }
 
-    pub(super) async fn try_install(&self, side: Side, version: u32) {
+    pub(super) async fn try_install(&self, side: Side, release: u32) {
         // A removed application can have rows of a reverted version, which only that version converts.
-        for version in version..=VERSION_MAX {
-            let Err(error) = self.plan(side, version, &PlanOptions::FINALIZE).await else {
+        let later = (release / RELEASES + 1..=VERSION_MAX).map(|version| version * RELEASES);
+        for release in std::iter::once(release).chain(later) {
+            let Err(error) = self.plan(side, release, &PlanOptions::FINALIZE).await else {
                 break;
             };
             self.context.record_error(&error);
@@ -43,24 +44,47 @@ impl Witness<'_> {
         self.context.pause().await;
     }
 
-    async fn plan(&self, side: Side, version: u32, options: &PlanOptions) -> anyhow::Result<()> {
-        let package = Package::new(manifest(version, self.engine)?, PackagedCode::Native);
+    async fn plan(&self, side: Side, release: u32, options: &PlanOptions) -> anyhow::Result<()> {
+        let package = Package::new(manifest(release, self.engine)?, PackagedCode::Native);
         package.plan(&self.clusters.sides[side], options).await.map(drop)
     }
 
-    async fn active_version(&self, side: Side) -> anyhow::Result<u32> {
+    /// Returns the active release, and the highest one that has never been active.
+    async fn releases(&self, side: Side) -> anyhow::Result<(u32, Option<u32>)> {
         let application = self.clusters.sides[side].app(APPLICATION).await?;
-        application.in_force.context("not installed")
+        let stored = application.versions.iter().map(|it| it.manifest.version);
+        let upcoming = stored.filter(|release| application.history.iter().all(|it| it.version != *release));
+        Ok((application.in_force.context("not installed")?, upcoming.max()))
     }
 
-    pub(super) async fn upgrade(&self, serving: Side) -> anyhow::Result<()> {
-        let sides = match self.context.below(4) {
+    fn choose_sides(&self, serving: Side) -> Vec<Side> {
+        match self.context.below(4) {
             0 => vec![serving],
             1 => vec![1 - serving],
             _ => vec![serving, 1 - serving],
-        };
-        for side in sides {
-            let version = VERSION_MAX.min(self.active_version(side).await? + 1);
+        }
+    }
+
+    pub(super) async fn release(&self, serving: Side) -> anyhow::Result<()> {
+        let sides = self.choose_sides(serving);
+        for _ in 0..=self.context.below(3) {
+            for side in &sides {
+                let release = self.releases(*side).await?.0 + 1;
+                anyhow::ensure!(release % RELEASES > 0, "the version has no further release");
+                self.plan(*side, release, &PlanOptions::default()).await?;
+            }
+            self.context.pause().await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn upgrade(&self, serving: Side) -> anyhow::Result<()> {
+        for side in self.choose_sides(serving) {
+            let (active, upcoming) = self.releases(side).await?;
+            let version = VERSION_MAX.min(active / RELEASES + 1);
+            // After a hotfix, a later release takes the backfill over.
+            let passed = upcoming.filter(|release| active % RELEASES > 0 && (release + 1) / RELEASES == version);
+            let release = passed.map_or(version * RELEASES, |release| release + 1);
             let mut options = PlanOptions::default();
             match self.context.below(6) {
                 0 | 1 => options.confirm_within = Some(Duration::from_secs(2 + self.context.below(10))),
@@ -78,7 +102,7 @@ impl Witness<'_> {
             if side != serving && self.misses_late_values(side).await? {
                 self.model.lock().report_for_ever(Loss::Values);
             }
-            self.plan(side, version, &options).await?;
+            self.plan(side, release, &options).await?;
         }
         Ok(())
     }
@@ -90,14 +114,23 @@ impl Witness<'_> {
             && admin.handover().await?.served_by == ServedBy::Another)
     }
 
-    async fn open_change(&self, side: Side) -> anyhow::Result<ChangeRecord> {
-        let mut changes = self.clusters.sides[side].changes().await?.changes.into_iter();
-        let is_open = |it: &ChangeRecord| it.application == APPLICATION && it.from.is_some() && !it.stage.is_final();
-        changes.find(is_open).context("no upgrade is open")
+    /// Returns the oldest open upgrade, or else any of them.
+    async fn open_change(&self, side: Side, is_oldest: bool) -> anyhow::Result<ChangeRecord> {
+        let mut open = self.clusters.sides[side].changes().await?.changes;
+        open.retain(|it| it.application == APPLICATION && it.from.is_some() && !it.stage.is_final());
+        let is_choice = open.len() > 1 && !is_oldest;
+        let position = if is_choice {
+            self.context.below(open.len() as u64)
+        } else {
+            0
+        };
+        open.into_iter()
+            .nth(usize::try_from(position)?)
+            .context("no upgrade is open")
     }
 
-    pub(super) async fn revert(&self, side: Side) -> anyhow::Result<()> {
-        let (admin, change) = (&self.clusters.sides[side], self.open_change(side).await?);
+    pub(super) async fn revert(&self, side: Side, is_oldest: bool) -> anyhow::Result<()> {
+        let (admin, change) = (&self.clusters.sides[side], self.open_change(side, is_oldest).await?);
         if change.stage == Stage::Switched {
             admin.revert(change.id, None).await?;
         } else {
@@ -107,7 +140,7 @@ impl Witness<'_> {
     }
 
     pub(super) async fn finalize(&self, side: Side) -> anyhow::Result<()> {
-        let change = self.open_change(side).await?;
+        let change = self.open_change(side, false).await?;
         self.model.lock().report_for_ever(Loss::Values);
         self.clusters.sides[side].finalize(change.id, None).await?;
         Ok(())
