@@ -25,12 +25,16 @@ const METHODS: [&str; 16] = [
 /// The modules that interpret the frozen text of releases.
 const FROZEN_TEXT_MODULES: [&str; 2] = ["compat", "wording"];
 /// The files below `crates` that parse text from outside the project, with the source of that text.
-const FOREIGN_TEXT: [(&str, &str); 10] = [
+const FOREIGN_TEXT: [(&str, &str); 11] = [
     ("edge/src/apps/batch/parse.rs", "serde_json"),
     ("environment/src/real/system.rs", "/proc/self/limits"),
     ("objects/src/bucket/client.rs", "object_store"),
     ("objects/src/bucket/request.rs", "object_store"),
     ("objects/src/bucket/variables.rs", "files with credentials"),
+    (
+        "seachange/src/commands/apps/migration/registration.rs",
+        "the sources of an application",
+    ),
     ("seachange/src/commands/data/payloads/json.rs", "serde_json"),
     (
         "seachange/src/commands/demo/local_cluster/node.rs",
