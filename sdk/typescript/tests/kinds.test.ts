@@ -65,7 +65,7 @@ describe("migration history", { concurrency: 4 }, () => {
     await app.expect(after, "upgraded", rows, upgraded);
   });
 
-  test("dangling reference survives a second upgrade", { todo: "it gets a generated key" }, async () => {
+  test("dangling reference survives a second upgrade", async () => {
     const app = new Deployment(cluster, built, "new-key-type", "dangling");
     const { after, rows, upgraded } = app.kind;
     const dangling = { "statuses b": { account: "new" } };
