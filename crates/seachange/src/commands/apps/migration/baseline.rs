@@ -83,7 +83,7 @@ async fn finalized_migrations(admin: &Admin, application: &str) -> anyhow::Resul
         .collect())
 }
 
-/// Plans to replace the first `count` migrations. If there are none, the baseline adopts the current layout.
+/// Plans to replace the first `count` migrations. Without migrations, the baseline adopts the current layout.
 pub(super) fn replace(mut history: History, manifest: &Table, count: usize) -> anyhow::Result<Edits> {
     let migrations = manifest::migrations(manifest);
     let mut edits = Edits::default();

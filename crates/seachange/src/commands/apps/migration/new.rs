@@ -23,7 +23,7 @@ In a TypeScript project, both layouts start as copies of the table's schema in t
 pub struct Arguments {
     /// Name of the migration, which follows a generated timestamp
     pub name: String,
-    /// What the migration converts; you can add other parts to its file
+    /// Kind of conversion; you can add other parts to its file
     #[arg(long, value_enum, default_value_t = Kind::Rows)]
     pub kind: Kind,
     /// Table to convert or rename [default: the application's only table]

@@ -1,5 +1,5 @@
 //! Connects a new history to an application that was created without one. If a source does not have the expected form,
-//! the author is told what to add instead.
+//! the command prints instructions instead.
 
 use std::path::Path;
 
