@@ -26,7 +26,7 @@ export function forum<User>(
       else posts.put(id, { author });
       const user = count(users.get(author), exists ? -1 : 1);
       users.put(author, user);
-      return user;
+      return { user };
     },
   });
   return application({ name: "forum", version, commands: [importPosts, toggle], tables: [users, posts], migrations });

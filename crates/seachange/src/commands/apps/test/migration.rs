@@ -47,19 +47,12 @@ impl Flags {
             new: new.into_candidate()?,
         };
         let skipped = skipped.iter().map(|it| Package::read(it, false)?.into_candidate());
-        let (skipped, name) = (
-            skipped.collect::<Result<Vec<_>, _>>()?,
+        let skipped = skipped.collect::<Result<Vec<_>, _>>()?;
+        let earlier = skipped.iter().chain([&versions.old]);
+        require_application(
+            earlier.map(|it| &it.manifest.application),
             &versions.new.manifest.application,
-        );
-        if let Some(other) = skipped
-            .iter()
-            .chain([&versions.old])
-            .map(|it| &it.manifest.application)
-            .find(|it| *it != name)
-        {
-            let what = format!("{other} and {name} are different applications");
-            return Err(CliError::usage(what, "Name versions of one application.").into());
-        }
+        )?;
         let edits = &mut Edits {
             versions,
             generator: Generator::new(self.seed, self.cases),
@@ -111,6 +104,13 @@ impl Flags {
         let edited = test_retention(edits, &rows, &passed, has_history)?;
         report(versions, &rows, updates.len() + edited, &passed)
     }
+}
+
+fn require_application<'a>(mut names: impl Iterator<Item = &'a String>, expected: &str) -> Result<(), CliError> {
+    names.find(|it| *it != expected).map_or(Ok(()), |other| {
+        let what = format!("{other} and {expected} are different applications");
+        Err(CliError::usage(what, "Name versions of one application."))
+    })
 }
 
 /// Tests both versions with updates, inserts, deletions and changes of parent. Returns the number of those writes.
