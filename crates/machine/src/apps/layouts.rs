@@ -46,7 +46,7 @@ impl<'a> Declared<'a> {
         };
         let (steps, moves): (Vec<_>, Vec<_>) = match base {
             Some(base) => (
-                steps::plan::unapplied(catalog, &self.manifest.application, base, &contract.steps).collect(),
+                steps::plan::unapplied(catalog, &self.manifest.application, base, Some(contract)).collect(),
                 moves::due(catalog, base, self.manifest, &contract.moves),
             ),
             None => (contract.steps.iter().collect(), contract.moves.iter().collect()),

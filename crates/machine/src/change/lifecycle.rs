@@ -61,7 +61,14 @@ pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
 }
 
 fn forget_oldest(catalog: &mut Catalog) {
-    while catalog.changes.len() > limits::CHANGES_RETAINED_MAX {
+    // Open releases can outnumber the limit.
+    let switched = catalog.changes.values().filter(|it| it.stage == Stage::Switched);
+    let exempt = if catalog.has(crate::Feature::StackedReleases) {
+        switched.count()
+    } else {
+        0
+    };
+    while catalog.changes.len() > limits::CHANGES_RETAINED_MAX + exempt {
         let Some((&oldest, _)) = catalog.changes.iter().find(|(_, change)| change.stage.is_final()) else {
             return;
         };

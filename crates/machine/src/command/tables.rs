@@ -158,7 +158,15 @@ impl<'a> Tables<'a> {
         from: Shape,
         to: Shape,
     ) -> Option<&'a ApplicationVersion> {
-        self.catalog.converter(reader, self.candidate, table, from, to)
+        self.catalog
+            .converter(reader, self.preferred_converter(), table, from, to)
+    }
+
+    /// Returns the version whose conversions come after the reader's. An automatic revert must not run those of the release
+    /// that it undoes, although that is still active.
+    pub(crate) fn preferred_converter(&self) -> Option<&'a ApplicationVersion> {
+        let is_stacked = || self.before.is_some() && self.catalog.has(Feature::StackedReleases);
+        self.candidate.or_else(|| is_stacked().then_some(self.version))
     }
 
     /// Returns whether writes are propagated back to the previous version, instead of forward to an upcoming one.

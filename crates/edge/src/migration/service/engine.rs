@@ -130,7 +130,7 @@ impl Source {
         let Some(own) = catalog.active_version(name).map(|it| it.manifest.version) else {
             return Ok(());
         };
-        if let Some(reason) = history_obstacle(catalog.history_of(name, own), &source, theirs) {
+        if let Some(reason) = history_obstacle(catalog.history_of(name, own), own, &source, theirs) {
             return Err(refusal(format!(
                 "rows of {name} cannot be copied between versions {theirs} and {own}: {reason}. Run the same version in both clusters, \
                  and upgrade in place before or after the copy"
@@ -209,9 +209,14 @@ async fn choose_engine(catalog: &Catalog, source: &Admin) -> Result<Engine, ApiE
 }
 
 /// Describes a difference between this cluster's history and the source's, unless one only adds migrations of single rows.
-fn history_obstacle(own: &MigrationHistory, source: &InternalCommands, version: u32) -> Option<String> {
+fn history_obstacle(own: &MigrationHistory, local: Version, source: &InternalCommands, version: u32) -> Option<String> {
     let migrations = source.migrations.get(&version).map_or(&[][..], Vec::as_slice);
     let theirs = crate::apps::history::read_declared(source.baselines.get(&version), migrations).unwrap_or_default();
+    for (history, other) in [(own, Version(version)), (&theirs, local)] {
+        if let Some(moved) = history.baseline.version.filter(|it| *it > other) {
+            return Some(format!("a baseline includes a move of version {moved}"));
+        }
+    }
     let Ok(missing) = pending_migrations(&theirs, own).or_else(|_| pending_migrations(own, &theirs)) else {
         return Some("neither history of migrations continues the other".to_owned());
     };

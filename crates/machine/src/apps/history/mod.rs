@@ -73,7 +73,13 @@ pub fn add_renames(catalog: &Catalog, manifest: &Manifest, safeguards: &mut Safe
             .switched_migration(name)
             .is_some_and(|(id, ..)| catalog.has_moves_of(name, id));
     if is_continued && let Some(active) = catalog.active_contract(name).filter(|it| !it.history.is_empty()) {
-        moves.extend(active.moves.iter().cloned());
+        moves.extend(
+            active
+                .moves
+                .iter()
+                .filter(|it| manifest.table(&it.to).is_some())
+                .cloned(),
+        );
     }
     contract.moves = moves;
 }
@@ -177,9 +183,13 @@ fn shape_problem(catalog: &Catalog, before: &Manifest, after: &Manifest, history
         let added = heads
             .windows(2)
             .filter(|pair| pair[1].shape > pair[0].shape.max(active.shape));
-        for head in added.map(|pair| &pair[1]).filter(|it| used.contains(&it.shape)) {
+        for head in added.map(|pair| &pair[1]) {
+            // A rival also converts its rows to the shapes that precede its own.
             let is_rival = |(manifest, other): &&(&Manifest, Sequences<'_>)| {
-                manifest.table(table).is_some_and(|it| it.shape == head.shape) && !other.heads(table).contains(head)
+                let (own, heads) = (manifest.table(table).map(|it| it.shape), other.heads(table));
+                let has_shape = own == Some(head.shape) || heads.iter().any(|it| it.shape == head.shape);
+                let is_used = own.is_some_and(|own| used.contains(&own) || used.contains(&head.shape));
+                has_shape && is_used && !heads.contains(head)
             };
             if let Some((rival, _)) = others.iter().find(is_rival) {
                 return Some(format!(

@@ -178,7 +178,7 @@ impl<'a> Upgrade<'a> {
                     || !is_reshaped && new.is_some() && new != old && new == self.schema_in(version, table);
                 self.plan.manifest.table(table).is_some() && has_its_layout && !is_filled(table)
             };
-            let declared = self.catalog.declared_steps(self.name(), version);
+            let declared = self.catalog.contract(self.name(), version);
             let mut unapplied = steps::plan::unapplied(self.catalog, self.name(), self.before.version, declared);
             let (step, table) = unapplied.find_map(|step| Some((step, step.to.keys().find(is_expected)?)))?;
             Some(format!(

@@ -65,7 +65,8 @@ fn migration_conflict(catalog: &Catalog, release: Release<'_>) -> Option<(Change
     };
     let problem = if release.replace {
         // The replacement's own checks compare it with the version that precedes the newest change.
-        unreadable().filter(|_| application.reversible != Some(id))
+        let unlisted = running.unlisted_by(release).map(|it| format!("omits {it}"));
+        unlisted.or_else(|| unreadable().filter(|_| application.reversible != Some(id)))
     } else if has_migration(catalog, active, release) {
         Some("has another migration".to_owned())
     } else if release.finalize {

@@ -64,6 +64,13 @@ fn conflict(catalog: &Catalog, release: Release<'_>, active: Release<'_>, id: Ch
     if !keeps_schemas || !running.are_continued_by(catalog, release, &due) {
         return Some("has other migrations".to_owned());
     }
+    // The functions that have converted the rows would have dropped a field that only this version declares.
+    let is_renamed = |table: &str| catalog.renames_of(name).iter().any(|it| it.spec.to == table);
+    let tables = release.manifest.tables.iter().map(|table| table.name.as_str());
+    let mut filled = tables.filter(|table| running.fills(table) && !is_renamed(table));
+    if let Some(table) = filled.find(|table| release.schema(table) != earlier.schema(table)) {
+        return Some(format!("has another schema for table {table}, which that change fills"));
+    }
     (release.finalize != earlier.finalize).then(|| "differs from it in --finalize".to_owned())
 }
 

@@ -30,7 +30,7 @@ impl<'a> Migrations<'a> {
     /// Returns the conversions that an upgrade from version `from` would begin.
     pub(super) fn due(catalog: &Catalog, from: Version, release: Release<'a>) -> Migrations<'a> {
         let moves = moves::due(catalog, from, release.manifest, release.moves());
-        let steps = steps::plan::unapplied(catalog, release.application(), from, release.steps());
+        let steps = steps::plan::unapplied(catalog, release.application(), from, release.contract);
         Migrations::new(catalog, from, release, moves, steps.collect())
     }
 
@@ -97,17 +97,22 @@ impl<'a> Migrations<'a> {
             || self.steps.iter().any(|step| step.reads.contains_key(table))
     }
 
-    /// Names a running migration, move or step that `release` omits, or declares with more differences than its functions.
-    pub(super) fn omitted_by(&self, catalog: &Catalog, release: Release<'_>) -> Option<String> {
+    /// Names a running entry of the history that `release` does not list.
+    pub(super) fn unlisted_by(&self, release: Release<'_>) -> Option<String> {
         let entries = release
             .contract
             .map_or(&[][..], |contract| &contract.history.migrations);
-        if let Some(name) = self
-            .names
+        let is_unlisted = |name: &&&str| entries.iter().all(|entry| entry.name != **name);
+        self.names
             .iter()
-            .find(|name| entries.iter().all(|entry| entry.name != **name))
-        {
-            return Some(format!("migration {name}"));
+            .find(is_unlisted)
+            .map(|name| format!("migration {name}"))
+    }
+
+    /// Names a running migration, move or step that `release` omits, or declares with more differences than its functions.
+    pub(super) fn omitted_by(&self, catalog: &Catalog, release: Release<'_>) -> Option<String> {
+        if let Some(unlisted) = self.unlisted_by(release) {
+            return Some(unlisted);
         }
         let is_omitted = |running: &&TableMove| {
             let mut declared = release.moves().iter();

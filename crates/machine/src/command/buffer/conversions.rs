@@ -24,7 +24,9 @@ impl<'a> RowBuffer<'a> {
         let tables = self.tables;
         let version = tables.converter(reader, table, from, to);
         if version.is_none()
-            && let Some(route) = tables.catalog.route(reader, tables.candidate, table, from, to)
+            && let Some(route) = tables
+                .catalog
+                .route(reader, tables.preferred_converter(), table, from, to)
         {
             let mut document = Bytes::copy_from_slice(document);
             for (version, next) in route {

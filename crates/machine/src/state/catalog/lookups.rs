@@ -83,8 +83,9 @@ impl Catalog {
     /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
     ///
     /// `reader` itself is preferred, because another version may have been reverted for converting rows incorrectly.
-    /// Next comes `candidate`, and then the newest retained version. Only retained versions are known to be prepared on
-    /// every node, and only the newer of two versions can know the older one's shape.
+    /// Next comes `candidate`, and then the retained version that was active last or, below level 5, the newest one. Only
+    /// retained versions are known to be prepared on every node, and only the newer of two versions can know the older
+    /// one's shape.
     pub(crate) fn converter<'a>(
         &'a self,
         reader: &'a ApplicationVersion,
@@ -93,10 +94,20 @@ impl Catalog {
         from: Shape,
         to: Shape,
     ) -> Option<&'a ApplicationVersion> {
-        let retained = self.retained_versions(&reader.manifest.application).rev();
+        let name = &reader.manifest.application;
+        let application = self
+            .applications
+            .get(name)
+            .filter(|_| self.has(Feature::StackedReleases));
+        let recent = application.into_iter().flat_map(|application| {
+            let numbers = application.history.iter().rev().map(|(_, number)| number);
+            let retained = numbers.filter(|number| !self.is_retired(name, **number));
+            retained.filter_map(|number| application.versions.get(number))
+        });
         std::iter::once(reader)
             .chain(candidate)
-            .chain(retained)
+            .chain(recent)
+            .chain(self.retained_versions(name).rev())
             .find(|version| {
                 version.manifest.table(table).is_some_and(|spec| {
                     spec.converts_directly(from, to)
@@ -275,14 +286,10 @@ impl Catalog {
             .moving(application)
             .filter(|it| !it.switched)
             .and_then(|it| it.target(table));
-        let moved = moved.or_else(|| {
-            Some(
-                self.renames_of(application)
-                    .iter()
-                    .find(|it| it.spec.to == table)?
-                    .table,
-            )
-        });
+        // A release on top of a switched rename finds the table under its new name.
+        let has_switched = self.has(Feature::StackedReleases) && self.switched_migration(application).is_some();
+        let mut renames = self.renames_of(application).iter().filter(|_| !has_switched);
+        let moved = moved.or_else(|| Some(renames.find(|it| it.spec.to == table)?.table));
         moved
             .or_else(|| self.stepping(application).filter(|it| !it.switched)?.target(table))
             .or_else(|| self.activated_table(application, table))

@@ -40,15 +40,9 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
 
 /// Records the steps of a version that is being installed or finalized.
 pub(crate) fn record_final(catalog: &mut Catalog, name: &str, change: ChangeId, version: Version) {
-    let declared = catalog.declared_steps(name, version).to_vec();
-    for step in declared.into_iter().filter(|it| it.action.is_none()) {
-        catalog
-            .steps
-            .entry(name.to_owned())
-            .or_default()
-            .applied
-            .entry(step.name)
-            .or_insert(version);
+    let applied = catalog.applied_steps(name, version);
+    if !applied.is_empty() {
+        catalog.steps.entry(name.to_owned()).or_default().applied = applied;
     }
     for table in vacated_tables(catalog, name, change, version) {
         catalog
@@ -87,7 +81,7 @@ fn vacated_tables(catalog: &Catalog, name: &str, change: ChangeId, version: Vers
 }
 
 fn begin(catalog: &mut Catalog, name: &str, start: (ChangeId, TimeMs), from: Version, to: Version) {
-    let due: Vec<TableStep> = plan::unapplied(catalog, name, from, catalog.declared_steps(name, to))
+    let due: Vec<TableStep> = plan::unapplied(catalog, name, from, catalog.contract(name, to))
         .cloned()
         .collect();
     if !due.is_empty() {

@@ -2,20 +2,29 @@
 
 use std::collections::BTreeMap;
 
+use crate::apps::history::pending_migrations;
 use crate::tables::moves;
-use crate::{Catalog, Decision, Feature, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused};
+use crate::{
+    Catalog, Contract, Decision, Feature, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused,
+};
 
-/// Returns the steps among `declared` that are not part of the layout of version `from`.
+/// Returns the steps of a contract that are not part of the layout of version `from`.
 pub(crate) fn unapplied<'s>(
     catalog: &Catalog,
     name: &str,
     from: Version,
-    declared: &'s [TableStep],
+    contract: Option<&'s Contract>,
 ) -> impl Iterator<Item = &'s TableStep> + use<'s> {
     let applied = catalog.applied_steps(name, from);
-    declared
-        .iter()
-        .filter(move |step| step.action.is_none() && !applied.contains_key(&step.name))
+    // A baseline includes migrations whose steps the cluster has never seen.
+    let history = contract.map(|it| &it.history).filter(|it| !it.is_empty());
+    let pending = history.and_then(|it| pending_migrations(catalog.history_of(name, from), it).ok());
+    let is_pending = move |step: &TableStep| {
+        let mut conversions = pending.iter().flatten().flat_map(|it| &it.groups);
+        pending.is_none() || conversions.any(|it| it.step.name == step.name)
+    };
+    let declared = contract.into_iter().flat_map(|it| &it.steps);
+    declared.filter(move |step| step.action.is_none() && !applied.contains_key(&step.name) && is_pending(step))
 }
 
 /// Returns the steps that a plan would run. An installation runs none, because it has no rows.
@@ -25,7 +34,7 @@ pub fn planned<'s>(catalog: &Catalog, plan: &PlanApplication, safeguards: &'s Sa
     let active = catalog.active_version(name).map(|it| it.manifest.version);
     let from = active.or_else(|| Some(catalog.removed.get(name)?.version));
     from.into_iter()
-        .flat_map(|from| unapplied(catalog, name, from, safeguards.steps()))
+        .flat_map(|from| unapplied(catalog, name, from, safeguards.contract.as_deref()))
         .collect()
 }
 
@@ -50,8 +59,10 @@ impl Catalog {
             .declared_steps(name, version)
             .iter()
             .filter(|it| it.action.is_none())
-            .map(|step| (step.name.clone(), version));
+            .map(|step| &step.name);
         declared
+            .chain(&self.history_of(name, version).baseline.steps)
+            .map(|step| (step.clone(), version))
             .chain(self.steps.get(name).into_iter().flat_map(|it| it.applied.clone()))
             .collect()
     }
@@ -63,11 +74,7 @@ impl Catalog {
             .migration_change(name)
             .and_then(|(.., upgrade)| Some((upgrade.from?, upgrade.to)));
         self.open_steps(name).next().is_some()
-            || versions.is_some_and(|(from, to)| {
-                unapplied(self, name, from, self.declared_steps(name, to))
-                    .next()
-                    .is_some()
-            })
+            || versions.is_some_and(|(from, to)| unapplied(self, name, from, self.contract(name, to)).next().is_some())
     }
 }
 

@@ -176,6 +176,10 @@ struct Shop {
 
 impl Shop {
     fn new(level: Level, tables: &[TableSpec], migrate: Migrate, program: Program) -> Shop {
+        Shop::installing(level, &Layout::new(tables, &[]), migrate, program)
+    }
+
+    fn installing(level: Level, layout: &Layout, migrate: Migrate, program: Program) -> Shop {
         let (broken, available) = (None, BTreeSet::new());
         let mut shop = Shop {
             run: Run::at(level),
@@ -188,7 +192,7 @@ impl Shop {
             version: 0,
             change: ChangeId(0),
         };
-        shop.upgrade(&Layout::new(tables, &[]));
+        shop.upgrade(layout);
         shop
     }
 

@@ -66,7 +66,17 @@ fn held_schedule(name: &str) -> Finding {
 fn pending_change(catalog: &Catalog, application: &ApplicationInfo) -> Option<Finding> {
     let (name, change) = (&application.name, application.change?);
     let own = catalog.active_version(name).map(|own| own.manifest.version);
-    let newest = application.versions.iter().map(|it| Version(it.manifest.version)).max();
+    // Beside a switched change, only a replacement can be upcoming, and a reverted release is not one.
+    let is_reverted = |version: u32| {
+        let was_active = application.history.iter().any(|switch| switch.version == version);
+        application.reversible == Some(change) && was_active && Some(version) != application.in_force
+    };
+    let versions = application
+        .versions
+        .iter()
+        .filter(|it| !it.let_go)
+        .map(|it| it.manifest.version);
+    let newest = versions.filter(|it| !is_reverted(*it)).map(Version).max();
     // Each cluster numbers the versions of the built-in application itself.
     (catalog.is_builtin_documents(name) || own < newest).then(|| {
         let remedy = if application.reversible == Some(change) {

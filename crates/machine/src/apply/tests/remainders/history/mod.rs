@@ -328,3 +328,37 @@ fn history_is_validated() {
     );
     old.rejects(&layout(&[rows(1, "x", "accounts")]), "level_too_low", "5");
 }
+
+#[test]
+fn migration_in_a_baseline_does_not_run_again() {
+    let all = [groups(1, "regroup", &[("posts", "key")])];
+    let mut shop = Shop::installing(
+        LEVEL_MAX,
+        &shortened(&all, 1),
+        Rc::new(|_, _, it| Some(it)),
+        Rc::new(|_, it| it),
+    );
+    shop.put("posts", "p", json!({"new": 7}));
+    shop.deploy(&layout(&all));
+    assert_eq!(shop.rows("posts")["p"], json!({"new": 7}));
+}
+
+#[test]
+fn replacement_must_list_the_open_migration() {
+    let mut migration = named(1, "rekey");
+    migration.timers.insert("put".into());
+    let (mut shop, all) = (shop(), [migration]);
+    shop.upgrade(&layout(&all));
+    shop.rejects(&shortened(&all, 1).replacing(), "change_running", &all[0].name);
+}
+
+#[test]
+fn second_rename_waits_for_the_first() {
+    let (mut shop, all) = (shop(), [rename(1, "log", "a"), rename(2, "a", "b")]);
+    shop.upgrade(&derived(&["accounts", "posts", "a"], history(&all[..1])));
+    shop.rejects(
+        &derived(&["accounts", "posts", "b"], history(&all)),
+        "change_running",
+        "finalize",
+    );
+}

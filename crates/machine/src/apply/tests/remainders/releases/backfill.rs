@@ -179,3 +179,9 @@ fn revert_below_a_backfill_aborts_it() {
         (Stage::Aborted, None)
     );
 }
+
+#[test]
+fn takeover_requires_the_same_schema() {
+    let (mut shop, _) = passed(&new(Engine::Step, 2).with_schema("t", json!({"new": {}})));
+    shop.assert_waits(&new(Engine::Step, 2).with_schema("t", json!({"new": {}, "note": {}})));
+}

@@ -235,3 +235,16 @@ fn revert_aborts_the_next_release() {
     shop.take(first, Step::Revert);
     assert_eq!(shop.stage(shop.change), Stage::Aborted);
 }
+
+#[test]
+fn faulty_conversion_of_a_release_is_reverted() {
+    let mut shop = shop();
+    shop.release(&new(Engine::Shape, 2));
+    shop.release(&new(Engine::Shape, 2));
+    shop.code.migrate = Rc::new(|version, (from, to), row| (version != 3).then(|| converted(&row, from < to)));
+    shop.put("t", "a", json!({"new": 5}));
+    assert_eq!(shop.active(), 2);
+    shop.put("t", "b", json!({"new": 6}));
+    shop.revert_to(1);
+    assert_eq!(shop.rows("t"), json!({"a": {"old": 5}, "b": {"old": 6}}));
+}
