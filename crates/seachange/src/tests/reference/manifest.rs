@@ -50,7 +50,8 @@ fn add_fields(tables: &mut Tables, schemas: &Value, path: &str, name: &str, mini
     let mut fields: Vec<_> = schemas[name]["properties"].as_object().unwrap().iter().collect();
     fields.sort_by_key(|(field, _)| (minimal.get(field.as_str()).is_none(), field.as_str()));
     for (field, schema) in fields {
-        if let Some(reference) = schema["items"]["$ref"].as_str() {
+        // The fields of a migration have their own page.
+        if let Some(reference) = schema["items"]["$ref"].as_str().filter(|_| field != "migrations") {
             let (path, name) = (format!("{path}.{field}"), reference.rsplit('/').next().unwrap());
             assert!(minimal[field][0].is_object(), "add {path} to the minimal manifest");
             add_fields(tables, schemas, &path, name, &minimal[field][0], &parsed[field][0]);
@@ -60,7 +61,9 @@ fn add_fields(tables: &mut Tables, schemas: &Value, path: &str, name: &str, mini
             Some(_) => "required".to_owned(),
             None => default_of(schema, &parsed[field]),
         };
-        let description = schema["description"].as_str();
+        let description = schema["description"]
+            .as_str()
+            .or(schema["oneOf"][1]["description"].as_str());
         let description = description.unwrap_or_else(|| panic!("{name}.{field} has no doc comment"));
         let row: [(&str, &str); 4] = [
             ("Field", &format!("`{field}`")),

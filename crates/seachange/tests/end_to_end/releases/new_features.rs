@@ -183,6 +183,16 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(stack_releases(cluster)),
     },
     Step {
+        name: "history",
+        features: &[
+            Feature::MigrationHistory,
+            Feature::RegroupedRows,
+            Feature::GroupLimitErrors,
+            Feature::PreviousSchemas,
+        ],
+        run: |cluster| Box::pin(open_migration(cluster)),
+    },
+    Step {
         name: "malformed",
         features: &[Feature::MalformedTimers],
         run: |cluster| Box::pin(fail_malformed_timer(cluster)),
@@ -405,21 +415,32 @@ async fn replace_version(cluster: &mut LocalCluster) {
 
 /// Installs a third ledger, and leaves two of its releases open.
 async fn stack_releases(cluster: &mut LocalCluster) {
-    let line = CommandLine::of(cluster);
-    for version in 1..=3 {
-        let package = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
-            manifest
-                .replace("\"ledger\"", "\"bonds\"")
-                .replace("ledger.transfers", "bonds.transfers")
-                .replace("version = 1", &format!("version = {version}"))
-        });
-        let command: &[&str] = if version == 1 {
-            &["install"]
-        } else {
-            &["upgrade", "bonds"]
-        };
-        line.ok(&[&["app"], command, &[package.path().to_str().unwrap()]].concat());
-    }
+    (1..=3).for_each(|version| deploy_bonds(cluster, version, ""));
+}
+
+/// Leaves a migration of the third ledger open. Its table is empty, so no function runs.
+async fn open_migration(cluster: &mut LocalCluster) {
+    let groups = "groups = [{ from = { accounts = 'key' }, to = { accounts = 'key' } }]";
+    deploy_bonds(
+        cluster,
+        4,
+        &format!("[[migrations]]\nname = '20270101000000_accounts'\n{groups}"),
+    );
+}
+
+fn deploy_bonds(cluster: &LocalCluster, version: u32, declarations: &str) {
+    let package = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
+        format!("{manifest}\n{declarations}")
+            .replace("\"ledger\"", "\"bonds\"")
+            .replace("ledger.transfers", "bonds.transfers")
+            .replace("version = 1", &format!("version = {version}"))
+    });
+    let command: &[&str] = if version == 1 {
+        &["install"]
+    } else {
+        &["upgrade", "bonds"]
+    };
+    CommandLine::of(cluster).ok(&[&["app"], command, &[package.path().to_str().unwrap()]].concat());
 }
 
 /// Gives the second ledger row schemas, and leaves the marker of a reverted version's field.
