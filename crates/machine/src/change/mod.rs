@@ -8,7 +8,8 @@ pub(crate) mod level;
 pub(crate) mod lifecycle;
 pub(crate) mod model;
 
-pub use crate::apps::history::{add_renames, pending_migrations};
+pub use crate::apps::history::add_renames;
+pub use crate::apps::model::history::comparison::pending_migrations;
 pub use crate::apps::rehearsal::next_window;
 pub use crate::apps::verification::next_verification;
 pub use crate::apps::{

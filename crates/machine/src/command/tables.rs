@@ -101,6 +101,18 @@ impl<'a> Tables<'a> {
         self.catalog.moving(&self.version.manifest.application)
     }
 
+    /// Returns this version's contract, if its programs run the switched moves in place of the active version's. That
+    /// applies to a stacked release that is rehearsed, or restored by an automatic revert.
+    pub(crate) fn own_moves(&self, moving: &RunningMoves) -> Option<&'a Contract> {
+        let version = self.version.manifest.version;
+        let is_stacked = version != moving.to && self.before.is_some() && self.catalog.has(Feature::StackedReleases);
+        let is_open = || {
+            self.moving()
+                .is_some_and(|it| it.switched && it.change == moving.change)
+        };
+        (is_stacked && is_open()).then(|| self.contract_of(version))?
+    }
+
     /// Returns another version of the application.
     pub(crate) fn other_version(&self, version: Version) -> Option<&'a ApplicationVersion> {
         let application = self.catalog.applications.get(&self.version.manifest.application)?;

@@ -1,14 +1,13 @@
 //! Compares a plan's migration history with the one that the cluster has applied (docs/adr/0051).
 
-mod comparison;
 mod lookups;
 mod released;
 
 use std::collections::BTreeSet;
 
-pub use self::comparison::pending_migrations;
 pub(super) use self::released::warnings;
 use super::model::history::Sequences;
+use super::model::history::comparison::{self, pending_migrations};
 use crate::{
     ApplicationVersion, Catalog, DataMigration, Decision, Direction, Manifest, MigrationHistory, PlanApplication,
     Safeguards, TableMove, Version, refused,
@@ -52,7 +51,7 @@ impl Safeguards {
 }
 
 /// Gives a plan with a history the moves for its missing renames. Unlike a step, a move has no name by which a later version
-/// could go on declaring it, so this depends on the cluster.
+/// could continue to declare it, so this depends on the cluster.
 pub fn add_renames(catalog: &Catalog, manifest: &Manifest, safeguards: &mut Safeguards) {
     let (name, replace) = (&manifest.application, safeguards.replace);
     let Some(contract) = safeguards.contract.as_mut().filter(|it| !it.history.is_empty()) else {

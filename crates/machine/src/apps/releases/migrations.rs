@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Release;
-use crate::apps::history::pending_migrations;
+use crate::apps::model::history::comparison::pending_migrations;
 use crate::apps::replacement;
 use crate::tables::{moves, steps};
 use crate::{Catalog, ChangeId, Feature, Shape, TableMove, TableStep, Version};

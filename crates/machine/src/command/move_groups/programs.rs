@@ -23,7 +23,13 @@ impl<'a> MoveGroups<'_, 'a> {
         document: Option<Bytes>,
         existing: Option<&[u8]>,
     ) -> Result<Option<Bytes>, Misuse> {
-        match &directed.direction().document {
+        let declared = self.tables.own_moves(directed.moving).filter(|_| directed.back);
+        let own = declared.and_then(|it| {
+            it.moves
+                .iter()
+                .rfind(|one| one.has_tables_of(&directed.stored_move().spec))
+        });
+        match &own.map_or(directed.direction(), |one| &one.back).document {
             None => Ok(document),
             Some(_) if document.is_none() && directed.is_alone() => Ok(None),
             Some(program) => self.target_document(directed, program, key, document.as_deref(), existing),
@@ -137,13 +143,17 @@ impl<'a> MoveGroups<'_, 'a> {
     ) -> Result<Option<Bytes>, Misuse> {
         let input = input
             .ok_or_else(|| directed.failed_with(key, "it is no JSON, or its key no text: no program can read it"))?;
-        let (tables, to) = (self.tables, directed.moving.to);
+        let (tables, own) = (self.tables, self.tables.own_moves(directed.moving));
+        let to = own.map_or(directed.moving.to, |_| tables.version.manifest.version);
         let ran = match program {
             MoveProgram::Query { name } => tables
                 .other_version(to)
                 .map(|version| run_query(version, self.buffer.converter, name, &input)),
             MoveProgram::Jq { text } => {
-                let transform = tables.catalog.transform_for(self.buffer.application(), directed.moving);
+                let transform = match own {
+                    Some(contract) => tables.catalog.transform_of(contract),
+                    None => tables.catalog.transform_for(self.buffer.application(), directed.moving),
+                };
                 transform.map(|transform| crate::transform(transform, self.buffer.converter, text, &input))
             }
             // These programs produce documents, not keys.

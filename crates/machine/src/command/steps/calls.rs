@@ -20,6 +20,8 @@ use crate::{
 /// The cost of a call in addition to its bytes. Changing it requires a new level.
 const CALL_COST: usize = 4 << 10;
 
+type LookupResult = Result<Option<Bytes>, Interruption>;
+
 pub(super) enum Returned {
     Output(Bytes),
     Request(Name),
@@ -138,7 +140,7 @@ impl<'a> Steps<'_, 'a> {
         version: crate::Version,
         query: &str,
         payload: &[u8],
-        look_up: &mut dyn FnMut(&mut Self, Name) -> Result<Option<Bytes>, Interruption>,
+        look_up: &mut dyn FnMut(&mut Self, Name) -> LookupResult,
     ) -> Result<Returned, StepError> {
         let version = self.tables.other_version(version).ok_or_else(missing_code)?;
         // The placeholder has no size, so nothing leaks.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::apps::history::pending_migrations;
+use crate::apps::model::history::comparison::pending_migrations;
 use crate::tables::moves;
 use crate::{
     Catalog, Contract, Decision, Feature, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused,

@@ -2,6 +2,7 @@
 //!
 //! The history that a cluster has applied is that of the active version, because an upgrade can only extend it.
 
+pub(crate) mod comparison;
 mod layout;
 mod validation;
 

@@ -70,7 +70,7 @@ impl AggregateFunction {
 /// Identifies the rows that have the same `by` values.
 pub(crate) type Bucket = u128;
 
-/// What one row adds to an aggregate.
+/// The part of an aggregate that comes from one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Contribution {
     pub(crate) bucket: Bucket,

@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     Status = 9,
     /// The number of groups that depend on a row of the new layout, by [`watch`].
     Dependents = 10,
-    /// What a row adds to an aggregate, by the aggregate's position and the row's key.
+    /// A row's contribution to an aggregate, by the aggregate's position and the row's key.
     Contribution = 11,
     /// The counts and the sum of an aggregate, by its position and bucket.
     Total = 12,

@@ -1,6 +1,6 @@
 //! The names of migrations: a UTC timestamp, an underscore, and the author's label.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::cli::exit::CliError;
 
@@ -66,14 +66,15 @@ fn timestamp(seconds: u64) -> Option<String> {
     Some(text.chars().filter(char::is_ascii_digit).collect())
 }
 
-fn parse(digits: &str) -> Option<SystemTime> {
+/// Returns a timestamp's seconds since the Unix epoch.
+fn parse(digits: &str) -> Option<u64> {
     let [year, month, day, hour, minute, second] = [0..4, 4..6, 6..8, 8..10, 10..12, 12..14].map(|part| &digits[part]);
-    humantime::parse_rfc3339(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z")).ok()
+    let time = humantime::parse_rfc3339(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z")).ok()?;
+    Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
 fn successor(latest: &str) -> Option<String> {
-    let seconds = parse(latest).and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let next = seconds.and_then(|seconds| timestamp(seconds.as_secs() + 1));
+    let next = parse(latest).and_then(|seconds| timestamp(seconds + 1));
     // A timestamp that was written by hand need not be a valid time.
     let counted = || Some(format!("{:014}", latest.parse::<u64>().ok()? + 1));
     let next = next.filter(|next| next.as_str() > latest).or_else(counted);

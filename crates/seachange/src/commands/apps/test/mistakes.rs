@@ -12,7 +12,7 @@ use super::round_trip::{Passed, Phase, Rows, Versions, Write, difference, read};
 /// The findings of a test, each with its remedy.
 #[derive(Default)]
 pub(super) struct Findings {
-    /// These fail the test of a version with a history.
+    /// The findings that fail the test of a version with a history.
     pub mistakes: Vec<String>,
     pub warnings: Vec<String>,
 }

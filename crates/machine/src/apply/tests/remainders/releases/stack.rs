@@ -248,3 +248,20 @@ fn faulty_conversion_of_a_release_is_reverted() {
     shop.revert_to(1);
     assert_eq!(shop.rows("t"), json!({"a": {"old": 5}, "b": {"old": 6}}));
 }
+
+#[test]
+fn faulty_move_program_of_a_release_is_reverted() {
+    let (mut shop, mut faulty) = (shop(), new(Engine::Move, 2));
+    shop.code.program = Rc::new(|name, input| match name {
+        // A result that repeats the input fails the move.
+        "faulty" => input,
+        _ => converted(&input["document"], name == "up"),
+    });
+    shop.release(&faulty);
+    faulty.contract.moves[0].back = programs("", "faulty");
+    shop.release(&faulty);
+    shop.put("t", "a", json!({"new": 5}));
+    assert_eq!(shop.active(), 2);
+    shop.revert_to(1);
+    assert_eq!(shop.rows("t")["a"], json!({"old": 5}));
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::apps::model::history::{Entry, Head, Sequences};
+use super::{Entry, Head, Sequences};
 use crate::{DataMigration, MigrationHistory};
 
 /// Returns the migrations of `next` that follow those of `applied`.
@@ -97,7 +97,7 @@ fn divergence(subject: &str, applied: &[Head], next: &[Head]) -> String {
 }
 
 /// Describes a missing migration that depends on another, and the place at which to split the release.
-pub(super) fn dependency(pending: &[&DataMigration]) -> Option<String> {
+pub(crate) fn dependency(pending: &[&DataMigration]) -> Option<String> {
     for (position, later) in pending.iter().enumerate() {
         for earlier in &pending[..position] {
             if let Some(table) = shared_table(earlier, later).or_else(|| shared_table(later, earlier)) {
