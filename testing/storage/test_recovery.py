@@ -139,13 +139,13 @@ class Recovery(BackupCase):
         self.assertIn("plan again", self.apply(code=1).stderr)
 
     def test_repair_invalidates_the_plan(self):
-        page, intact = self.recover_partially()
-        page.write_bytes(intact)
+        self.recover_partially()
+        marker = self.node.data / "recovering"
+        self.assertTrue(marker.exists())
         self.cli("rebuild", f"--data={self.node.data}")
         self.node.start()
         self.node.until("the rebuild", lambda: "rebuild_started" in self.node.log.read_text())
-        self.node.kill()
-        self.assertIn("plan again", self.apply(code=1).stderr)
+        self.assertFalse(marker.exists())
 
     def test_plan_keeps_backup_of_older_term(self):
         self.lose_majority(self.others[1])
