@@ -55,7 +55,9 @@ impl Finalization {
                 // The cluster rejects the dry run of a finalization during a trial. `perform` repeats it in any case.
                 let is_previewed = running_trial(target.latest_change(name).await?).is_none();
                 if is_previewed {
-                    difference.destructive.extend(findings(id, target).await?);
+                    let (discards, warnings) = finalization_findings(&target.admin, id).await?;
+                    difference.destructive.extend(discards);
+                    difference.warnings.extend(warnings);
                 } else {
                     difference.warnings.push(format!(
                         "finalizing change {id} may discard values, which cannot be listed while a trial is running"
@@ -146,23 +148,25 @@ impl Finalization {
         }
         // The comparison may be as old as the trial and the run's earlier changes.
         let name = &next.manifest.application;
-        if !target.allows_destructive(name)
-            && let Some(finding) = findings(self.change, target).await?.first()
-        {
+        let is_allowed = target.allows_destructive(name);
+        let (discards, warnings) = if is_allowed && self.is_previewed {
+            Default::default()
+        } else {
+            finalization_findings(&target.admin, self.change).await?
+        };
+        if let Some(discard) = discards.first().filter(|_| !is_allowed) {
             let what = format!(
                 "change {} was not finalized: {}",
                 self.change,
-                output::one_line(finding)
+                output::one_line(discard)
             );
             let remedy = format!("To accept that, add --allow-destructive={name}.");
             return Err(CliError::new(Exit::Blocked, what, remedy)
                 .with_code("destructive")
                 .into());
         }
-        if target.allows_destructive(name) && !self.is_previewed {
-            for finding in findings(self.change, target).await? {
-                output::progress(format!("warning: {}", output::one_line(&finding)));
-            }
+        for finding in discards.iter().chain(&warnings).filter(|_| !self.is_previewed) {
+            output::progress(format!("warning: {}", output::one_line(finding)));
         }
         target.admin.finalize(self.change, None).await?;
         Ok(())
@@ -183,11 +187,6 @@ fn latest_switch_ms(change: &ChangeRecord, is_newest: bool, switches: &[VersionS
 
 fn running_trial(latest: Option<ChangeRecord>) -> Option<ChangeRecord> {
     latest.filter(|it| is_trial(it) && !it.stage.is_final())
-}
-
-async fn findings(change: u64, target: &Target<'_>) -> anyhow::Result<Vec<String>> {
-    let (discards, warnings) = finalization_findings(&target.admin, change).await?;
-    Ok(discards.into_iter().chain(warnings).collect())
 }
 
 /// Names the checks that can block an upgrade whose dry run has passed.
