@@ -1,5 +1,7 @@
 //! `GET /v1/apps/{app}/remainders`, `POST …/remainders/purge` and `GET …/tables/{table}/remainders`
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::Request;
 use axum::http::HeaderMap;
@@ -110,20 +112,30 @@ pub(crate) async fn values(
     }
     let caller = principal_of(&headers).caller;
     let may_read = |table: &str| catalog.allows(caller.as_ref(), &Action::within(Right::Read, &application, table));
-    stores.retain(|it| it.store >= position.table && may_list(catalog.stores(&application), it.store, may_read));
+    stores.retain(|it| may_list(catalog.stores(&application), it.store, may_read));
+    // A step keeps the previous version's values in the old table, and not in a store.
+    let old_table = catalog.table_before_step(&application, &table);
+    let sources = stores.iter().map(|it| (it.store, it.purpose));
+    let mut sources = BTreeMap::from_iter(sources.chain(old_table.map(|id| (id, Purpose::Previous))));
+    let mut sources = sources.split_off(&position.table).into_iter();
     let mut response = RemainderPage::default();
     response.index = index.0;
-    let Some(&Summary { store, purpose, .. }) = stores.first() else {
+    let Some((store, purpose)) = sources.next() else {
         return Ok(Json(response));
     };
     let after = position.key_in(store);
-    let (index, page) = read(&api, &application, remainders::Request::Values { store, after, limit }).await?;
+    let request = if old_table == Some(store) {
+        remainders::Request::Dropped { table, after, limit }
+    } else {
+        remainders::Request::Values { store, after, limit }
+    };
+    let (index, page) = read(&api, &application, request).await?;
     let readable = page.values.into_iter().filter(|value| may_read(&value.table));
     response.index = index.0;
     response.values = readable.map(|value| show_value(value, purpose)).collect();
     response.next = match page.next {
         Some(key) => Some(Position::cursor(store, &key)),
-        None => stores.get(1).map(|next| Position::cursor(next.store, &[])),
+        None => sources.next().map(|(next, _)| Position::cursor(next, &[])),
     };
     Ok(Json(response))
 }
@@ -194,6 +206,16 @@ pub(crate) async fn check_rewritten(
         return Ok(checks);
     }
     let (_, Page { mut stores, .. }) = read(api, application, remainders::Request::Summary).await?;
+    let is_reverted = |store: &Store| catalog.purpose_of(application, store) == Some(Purpose::Reverted);
+    let displaced = stores.iter().filter(|it| it.purpose == Purpose::Displaced);
+    let count: u64 = displaced.map(|it| it.totals.records).sum();
+    if count > 0 && catalog.stores(application).iter().any(is_reverted) {
+        let what = format!(
+            "values that later writes have displaced, and that no upgrade restores: {count} (seachange app remainders \
+             {application})"
+        );
+        checks.push(PlanCheck::new("rewritten_rows", Verdict::Met, what));
+    }
     stores.retain(|it| it.purpose == Purpose::Reverted && it.totals.rewritten > 0);
     for summary in stores {
         let mut what = format!(

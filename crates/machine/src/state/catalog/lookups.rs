@@ -233,6 +233,16 @@ impl Catalog {
         self.steps.get(application)?.detached.get(table)
     }
 
+    /// Returns the old layout's table `table`, if a step has replaced it and can still be reverted.
+    #[must_use]
+    pub fn table_before_step(&self, application: &str, table: &str) -> Option<TableId> {
+        let mut converted = self
+            .stepping(application)
+            .filter(|it| it.switched)?
+            .converted(Layout::Old);
+        converted.find(|(name, _)| *name == table).map(|(_, id)| id)
+    }
+
     pub(crate) fn has_switched_step(&self, application: &str, store: TableId) -> bool {
         self.open_steps(application)
             .any(|it| it.switched && it.steps.iter().any(|step| step.store == store))

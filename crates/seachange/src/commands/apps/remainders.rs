@@ -60,6 +60,17 @@ impl Arguments {
     async fn print_summary(&self, admin: &Admin) -> anyhow::Result<()> {
         let list = admin.remainders(&self.app).await?;
         let if_empty = format!("{} has no remainders.", self.app);
+        if admin
+            .internal_commands(&self.app)
+            .await
+            .is_ok_and(|it| it.has_open_steps)
+        {
+            output::progress(format!(
+                "note: an open migration also retains the old tables. To see what finalizing would discard from them, name a \
+                 table, or run `seachange change finalize {} --dry-run`.",
+                self.app
+            ));
+        }
         let heading = ["table", "version", "purpose", "count", "bytes", "rewritten"];
         self.cluster
             .print_list(&list.remainders, &if_empty, heading, |summary| {

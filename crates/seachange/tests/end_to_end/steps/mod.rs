@@ -8,6 +8,7 @@ use client::wire::Verdict;
 use serde_json::json;
 
 use crate::binary::{CommandLine, app, assert_check, assert_mentions, cluster};
+use crate::tables::package;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resources_share_their_properties() {
@@ -55,4 +56,31 @@ async fn resources_share_their_properties() {
     // Only an event refers to the set with the zone `north`.
     line.ok(&["app", "upgrade", "resources", &package]);
     assert_eq!(sets(), written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_the_old_table_are_listed() {
+    let (cluster, _) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.install("ledger-1");
+    line.ok(&[
+        "send",
+        "ledger",
+        "open",
+        r#"{"id":"ada","owner":"Lovelace","balance":5}"#,
+    ]);
+    let anonymous = package("ledger-1", "ledger.wasm", |manifest| {
+        let step = "name = 'drop'\nfrom = { accounts = 'key' }\nto = { accounts = 'key' }\n\
+                    up = '.rows[] | .document.owner = \"\"'\ndown = '.rows[]'\n";
+        format!(
+            "{}[[steps]]\n{step}",
+            manifest.replacen("version = 1", "version = 2", 1)
+        )
+    });
+    line.ok(&["app", "upgrade", "ledger", anonymous.path().to_str().unwrap()]);
+    let listed = || line.ok(&["app", "remainders", "ledger", "accounts"]);
+    assert_mentions(&listed(), &["ada", "/owner", "Lovelace", "previous"]);
+    assert_mentions(&line.run(&["app", "remainders", "ledger"]).err, &["--dry-run"]);
+    line.ok(&["change", "finalize", "ledger"]);
+    assert_eq!(listed(), "");
 }
