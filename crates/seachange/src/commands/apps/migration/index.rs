@@ -41,7 +41,9 @@ impl Index {
             }
             Some(rest)
         };
-        (without_imports(text)? == without_imports(&index.render())?).then_some(index)
+        let (actual, rendered) = (without_imports(text)?, index.render());
+        let (_, without_comment) = rendered.split_once('\n')?;
+        (actual == without_imports(&rendered)? || actual == without_imports(without_comment)?).then_some(index)
     }
 
     pub(super) fn render(&self) -> String {

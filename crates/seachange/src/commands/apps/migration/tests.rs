@@ -343,5 +343,7 @@ fn formatted_index_is_understood() {
         lines.swap(first_import, first_import + 1);
         let formatted = lines.join("\n").replace(",\n]", "]").replace('"', "'");
         assert_eq!(Index::parse(language, &formatted).unwrap().render(), text);
+        let (_, without_comment) = text.split_once('\n').unwrap();
+        assert_eq!(Index::parse(language, without_comment).unwrap().render(), text);
     }
 }
