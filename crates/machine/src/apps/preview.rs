@@ -653,8 +653,13 @@ fn describe_steps(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
 
 fn describe_step(step: &crate::TableStep) -> String {
     let [from, to] = [&step.from, &step.to].map(|tables| Vec::from_iter(tables.keys().cloned()).join(", "));
+    let target = if from == to {
+        String::new()
+    } else {
+        format!(" to table {to}")
+    };
     format!(
-        "{} converts table {from} to table {to}, in small batches while the cluster serves clients; both layouts are kept in \
+        "{} converts table {from}{target}, in small batches while the cluster serves clients; both layouts are kept in \
          sync until the change is finalized",
         step.title()
     )

@@ -247,7 +247,7 @@ pub(super) const TEMPLATES: &[(&str, &str)] = &[
         "what comes out otherwise in its rehearsal",
         "the rehearsal's differences",
     ),
-    ("rows that do not come through", "the rows that failed"),
+    ("rows that do not come through", "the reported rows"),
     (
         "switched: version {version} answers from entry {index} on",
         "switched: version {version} is active from entry {index}",

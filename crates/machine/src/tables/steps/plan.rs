@@ -79,7 +79,7 @@ impl Catalog {
 }
 
 pub(super) const MIGRATING: &str =
-    "a migration is copying the application. Upgrade in place before or after the migration";
+    "a cluster migration is copying the application. Finalize it or stop it first (seachange migrate stop)";
 
 pub(super) fn is_migrating(catalog: &Catalog, name: &str) -> bool {
     catalog.journals.get(name).is_some_and(|it| !it.readers.is_empty())

@@ -80,7 +80,7 @@ impl ConvertArguments {
                     None => "in progress".to_owned(),
                 },
             };
-            output::line(describe(conversion, &state))?;
+            output::line(describe(&app, conversion, &state))?;
         }
         pending.iter().try_for_each(output::line)
     }
@@ -162,9 +162,10 @@ fn pending_conversions(app: &ApplicationInfo, migration: Option<u64>) -> Vec<Str
     tables
         .map(|table| {
             format!(
-                "{}: will be converted to shape {} once change {change} is finalized (seachange change finalize \
+                "{}: will be converted to {} once change {change} is finalized (seachange change finalize \
                      {change}); until then, each row is converted when it is read",
-                table.name, table.shape
+                table.name,
+                describe_layout(app, &table.name, table.shape)
             )
         })
         .collect()
@@ -233,10 +234,13 @@ fn describe_move(one: &MoveRecord) -> String {
         (None, false) if one.paused => "paused until --resume",
         (None, false) => "in progress",
     };
+    let subject = if one.from == one.to {
+        format!("{}: converting", one.from)
+    } else {
+        format!("{} to {}: moving", one.from, one.to)
+    };
     let mut text = format!(
-        "{} to {}: moving rows, {state}; {} rows so far, at most {} per second",
-        one.from,
-        one.to,
+        "{subject} rows, {state}; {} rows so far, at most {} per second",
         output::grouped(one.looked),
         output::grouped(one.rows_per_second)
     );
@@ -261,7 +265,16 @@ fn describe_index_build(index: &IndexRecord) -> String {
     )
 }
 
-fn describe(conversion: &ConversionRecord, state: &str) -> String {
+/// Names a shape by the first version that has it, because the author of a migration never sees shapes.
+fn describe_layout(app: &ApplicationInfo, table: &str, shape: u16) -> String {
+    let mut manifests = app.versions.iter().map(|it| &it.manifest);
+    let first = manifests.find(|it| it.tables.iter().any(|it| it.name == table && it.shape == shape));
+    first.map_or(format!("shape {shape}"), |it| {
+        format!("the layout of version {}", it.version)
+    })
+}
+
+fn describe(app: &ApplicationInfo, conversion: &ConversionRecord, state: &str) -> String {
     let ConversionRecord {
         table,
         to,
@@ -273,8 +286,9 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
     let already = looked.saturating_sub(*converted).saturating_sub(*failed);
     let [looked, converted, already, failed] = [*looked, *converted, already, *failed].map(output::grouped);
     let mut text = format!(
-        "{table}: to shape {to}, {state}; {looked} rows checked: {converted} converted, {already} already had \
-             that shape, {failed} failed; at most {} per second",
+        "{table}: to {}, {state}; {looked} rows checked: {converted} converted, {already} already had \
+             that layout, {failed} failed; at most {} per second",
+        describe_layout(app, table, *to),
         output::grouped(conversion.rows_per_second)
     );
     for sample in &conversion.samples {

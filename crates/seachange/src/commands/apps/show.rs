@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use client::Admin;
-use client::wire::{ApplicationInfo, CodeSource, IndexSpec, TableSpec, TimersParameters, UsageList, VersionInfo};
+use client::wire::{
+    ApplicationInfo, CodeSource, IndexSpec, InternalCommands, TableSpec, TimersParameters, UsageList, VersionInfo,
+};
 use environment::Environment;
 use machine::translate_about;
 
@@ -60,7 +62,13 @@ impl ShowArguments {
         if self.calls {
             return calls::print_calls(&admin, &self.app, false, self.cluster.json).await;
         }
-        let mut text = describe(&app);
+        // Released nodes lack the route or the histories.
+        let declared = if self.cluster.json {
+            None
+        } else {
+            admin.internal_commands(&self.app).await.ok()
+        };
+        let mut text = describe(&app, &declared.unwrap_or_default());
         if !self.cluster.json {
             let version = self.version.or(app.in_force).unwrap_or_default();
             if app.reversible.is_some() {
@@ -185,7 +193,7 @@ fn inactive_label(app: &ApplicationInfo) -> &'static str {
     }
 }
 
-fn describe(app: &ApplicationInfo) -> String {
+fn describe(app: &ApplicationInfo, declared: &InternalCommands) -> String {
     let mut lines = vec![match (app.in_force, &app.removed) {
         (Some(version), _) => format!("{}: version {version} is active", app.name),
         (None, Some(removed)) => {
@@ -202,7 +210,7 @@ fn describe(app: &ApplicationInfo) -> String {
     }];
     let newest_first = app.versions.iter().rev().enumerate();
     let shown = newest_first.filter(|(age, it)| *age < VERSIONS_SHOWN || Some(it.manifest.version) == app.in_force);
-    lines.extend(shown.flat_map(|(_, version)| describe_version(version)));
+    lines.extend(shown.flat_map(|(_, version)| describe_version(version, declared)));
     if app.versions.len() > VERSIONS_SHOWN {
         lines.push(format!(
             "older versions: seachange app show {} --version NUMBER",
@@ -236,7 +244,7 @@ fn describe(app: &ApplicationInfo) -> String {
     output::joined(&lines)
 }
 
-fn describe_version(version: &VersionInfo) -> Vec<String> {
+fn describe_version(version: &VersionInfo, declared: &InternalCommands) -> Vec<String> {
     let manifest = &version.manifest;
     let code = match &version.code {
         CodeSource::Module { digest, .. } => format!("module {}", digest.get(..8).unwrap_or(digest)),
@@ -257,7 +265,12 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     list("commands", commands.collect());
     let queries = manifest.queries.iter().map(|query| query.name.clone());
     list("queries", queries.collect());
-    let shaped = |table: &TableSpec| format!("{} (shape {})", table.name, table.shape);
+    // The shapes and moves of a version with a history are derived.
+    let migrations = declared.migrations.get(&manifest.version);
+    let shaped = |table: &TableSpec| match migrations {
+        Some(_) => table.name.clone(),
+        None => format!("{} (shape {})", table.name, table.shape),
+    };
     list("tables", manifest.tables.iter().map(shaped).collect());
     let indexes = version.indexes.iter().flat_map(|(table, indexes)| {
         let describe = move |index: &IndexSpec| {
@@ -268,7 +281,10 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     });
     list("indexes", indexes.collect());
     let moves = version.moves.iter().map(|one| format!("{} from {}", one.to, one.from));
-    list("moves", moves.collect());
+    match migrations {
+        Some(migrations) => list("history", migrations.iter().map(|it| it.name.clone()).collect()),
+        None => list("moves", moves.collect()),
+    }
     let streams = manifest.streams.iter().map(|stream| stream.name.clone());
     list("streams", streams.collect());
     lines
@@ -286,7 +302,7 @@ mod tests {
             "name": "ledger", "in_force": null, "versions": [], "change": null, "reversible": null, "history": [],
             "kept_tables": ["totals"]
         });
-        let text = describe(&serde_json::from_value(app).unwrap());
+        let text = describe(&serde_json::from_value(app).unwrap(), &InternalCommands::default());
         assert!(
             text.contains("seachange app purge ledger --table totals --permanent"),
             "{text}"
