@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::binary::{CommandLine, app, cluster};
+use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::tables::package;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_build_replaces_the_previous_one() {
@@ -42,4 +43,23 @@ async fn each_build_replaces_the_previous_one() {
         error.contains(&remote) && error.contains("seachange app upgrade"),
         "{error}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_migration_waits_for_a_restart() {
+    let (cluster, _environment) = cluster(1).await;
+    let (line, directory) = (CommandLine::of(&cluster), package("ledger-1", "ledger.wasm", |it| it));
+    let (path, manifest) = (
+        directory.path().to_str().unwrap(),
+        directory.path().join("manifest.toml"),
+    );
+    let mut watching = line.follow(&["app", "dev", path]);
+    watching.until("as version 1");
+    let migration = "[[migrations]]\nname = '20270105120000_draft'\nrows = ['accounts']\n";
+    std::fs::write(&manifest, std::fs::read_to_string(&manifest).unwrap() + migration).unwrap();
+    watching.until_error("20270105120000_draft");
+    watching.kill();
+    assert_eq!(line.json(&["app", "show", "ledger"])["in_force"], 1);
+    assert_mentions(&line.ok(&["app", "dev", path, "--once"]), &["as version 2"]);
+    assert_mentions(&line.ok(&["app", "show", "ledger"]), &["20270105120000_draft"]);
 }

@@ -159,6 +159,10 @@ impl Arguments {
         if deployed.as_ref() == Some(&built) {
             return Ok(());
         }
+        if let Some(name) = deployed.as_ref().and_then(|it| added_migration(it, &built)) {
+            let what = format!("this build was not deployed, because the new migration {name} can run only once");
+            return Err(CliError::new(Exit::Blocked, what, "When it is complete, restart `seachange app dev`.").into());
+        }
         let name = package.manifest.application.clone();
         let list = admin.apps().await?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
@@ -193,6 +197,12 @@ impl Arguments {
             (None, None) => Ok(()),
         }
     }
+}
+
+fn added_migration<'p>(deployed: &Package, built: &'p Package) -> Option<&'p String> {
+    let is_known = |name: &String| deployed.manifest.migrations.iter().flatten().any(|it| it.name == *name);
+    let mut names = built.manifest.migrations.iter().flatten().map(|it| &it.name);
+    names.find(|name| !is_known(name))
 }
 
 /// Aborts or finalizes an open change, which would block the next one.
