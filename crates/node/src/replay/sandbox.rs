@@ -38,6 +38,18 @@ pub struct Rejection {
 struct Writer {
     host: Host,
     rows: Vec<SandboxWrite>,
+    /// The message of the application's last panic, which the replicated state omits for a conversion.
+    panic: Option<String>,
+}
+
+impl Writer {
+    fn new(registry: &Registry) -> Writer {
+        Writer {
+            host: registry.host(),
+            rows: Vec::new(),
+            panic: None,
+        }
+    }
 }
 
 impl Applications for Writer {
@@ -49,7 +61,11 @@ impl Applications for Writer {
         context: &mut dyn Context,
     ) -> Result<CallOutcome, CallError> {
         if !matches!(call, Call::Apply { command: PUT, .. }) {
-            return self.host.call(manifest, code, call, context);
+            let outcome = self.host.call(manifest, code, call, context);
+            if let Ok(CallOutcome::Trapped(Trap::Panic(message))) = &outcome {
+                self.panic = Some(message.clone());
+            }
+            return outcome;
         }
         let written = self.rows.iter().try_for_each(|(table, key, document)| match document {
             Some(document) => context.put(table, key, document),
@@ -72,7 +88,7 @@ pub struct Sandbox {
     machine: Machine,
     state: State,
     writer: Writer,
-    converter: Host,
+    converter: Writer,
     application: String,
 }
 
@@ -86,11 +102,8 @@ impl Sandbox {
             registry: registry.clone(),
             machine: Machine::default(),
             state: State::open(Arc::new(MemoryBackend::default()), Default::default()),
-            writer: Writer {
-                host: registry.host(),
-                rows: Vec::new(),
-            },
-            converter: registry.host(),
+            writer: Writer::new(registry),
+            converter: Writer::new(registry),
             application: version.manifest.application.clone(),
         };
         sandbox
@@ -224,7 +237,13 @@ impl Sandbox {
         let is_removal =
             |kind: &BlockerKind| matches!(kind, BlockerKind::Step { pending } if pending.status.failed == 0);
         if let Some(blocker) = blockers.iter().find(|it| !is_removal(&it.kind)) {
-            return Err(machine::translate(&blocker.kind.to_string()).to_string());
+            let text = machine::translate(&blocker.kind.to_string()).to_string();
+            // The remedies apply only to a cluster.
+            let problem = text
+                .rsplit_once(": update or delete")
+                .map_or(&*text, |(problem, _)| problem);
+            let panic = self.converter.panic.take().filter(|it| !problem.contains(it));
+            return Err(panic.map_or(problem.to_owned(), |it| format!("{problem}. The last error: {it}")));
         }
         // Removals and popular rows need separate approvals.
         let counts: [fn(&machine::StepStatus) -> u64; 2] = [|it| it.removing, |it| it.popular];

@@ -46,7 +46,12 @@ fn references(value: &Value) -> Vec<Bytes> {
     }
 }
 
-/// Returns whether a field is named after a table, as `account`, `targetAccountId` and `account_ids` are after `accounts`.
+/// The usual names of tables of people, and of the fields that refer to them.
+const PEOPLE: [&str; 6] = ["users", "accounts", "members", "customers", "people", "profiles"];
+const ROLES: [&str; 7] = ["author", "owner", "creator", "sender", "recipient", "assignee", "edby"];
+
+/// Returns whether a field is named after a table, as `account`, `targetAccountId`, `account_ids` and `createdBy` are after
+/// `accounts`.
 fn is_named_after(field: &str, table: &str) -> bool {
     let [field, table] = [field, table].map(|name| name.to_lowercase().replace(['_', '-'], ""));
     let field = ["ids", "id", "keys", "key"]
@@ -62,6 +67,7 @@ fn is_named_after(field: &str, table: &str) -> bool {
         .flatten()
         .chain([table.trim_end_matches('s').to_owned(), table.clone()]);
     stems.any(|stem| !stem.is_empty() && field.ends_with(&stem))
+        || PEOPLE.contains(&&*table) && ROLES.iter().any(|role| field.ends_with(role))
 }
 
 impl Versions {
@@ -180,7 +186,7 @@ impl Versions {
                     "field {field:?} of table {other} still has old keys of table {table}. Convert it in the same migration"
                 )),
                 None if !stale.is_empty() && !self.is_converted(other) => findings.warnings.push(format!(
-                    "the keys of table {table} change, and table {other} is not converted. Check that it does not refer to them"
+                    "the keys of table {table} change, and table {other} is not converted. Check that it does not refer to them, or test with real rows (--rows)"
                 )),
                 None => {}
             }
@@ -216,6 +222,8 @@ mod tests {
             ("targetAccountId", "accounts"),
             ("status_ids", "statuses"),
             ("status", "statuses"),
+            ("author", "users"),
+            ("created_by_id", "accounts"),
             ("category", "categories"),
         ] {
             assert!(is_named_after(field, table), "{field}");
