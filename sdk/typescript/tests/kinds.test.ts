@@ -11,6 +11,7 @@ import { buildModule } from "../src/build/snapshot.js";
 import { Cluster } from "./cluster.js";
 import { KINDS } from "./kinds/app.js";
 import { Deployment } from "./kinds/deployment.js";
+import { many } from "./kinds/kind.js";
 
 const cluster = new Cluster();
 const built = buildModule(import.meta.dirname, "kinds/app.ts");
@@ -76,6 +77,20 @@ describe("migration history", { concurrency: 4 }, () => {
     await app.run("change", "revert", app.name);
     await app.upgrade();
     await app.expect(after, "upgraded again", rows, upgraded, dangling);
+  });
+
+  test("write to a popular parent causes no revert", async () => {
+    const app = new Deployment(cluster, built, "dropped-copy", "popular");
+    const { after, rows, upgraded } = app.kind;
+    await app.install();
+    await app.write(many("events ", 3000, { room: "r", version: "1" }));
+    await app.upgrade(true);
+    await assert.rejects(app.write({ "rooms r": { version: "2" } }), /effects_too_large/);
+    await app.run("change", "finalize", app.name);
+    await app.write({ "rooms r": { version: "2" } });
+    await app.expect(after, "finalized", rows, upgraded, many("events ", 3000, { room: "r" }), {
+      "rooms r": { version: "2" },
+    });
   });
 
   test("pending timers and calls follow changed keys", async () => {

@@ -105,11 +105,12 @@ function normalizeMigration({ name, rows, renames, timers, calls, groups }: Migr
     renames: mapValues(renames, (to) => to),
     timers: sorted(timers),
     calls: sorted(calls),
-    groups: unlessEmpty(groups)?.map(({ from, to, reads, changes_keys, aggregates }) => ({
+    groups: unlessEmpty(groups)?.map(({ from, to, reads, changes_keys, computes_keys, aggregates }) => ({
       from: groupings(from),
       to: groupings(to),
       reads: mapValues(reads, fields),
       changes_keys: changes_keys || undefined,
+      computes_keys: computes_keys || undefined,
       aggregates: mapValues(aggregates, ({ by = [], field, ...rest }) => ({
         ...rest,
         by: unlessEmpty(fields(by)),

@@ -1,9 +1,10 @@
-//! Warns about the pending timers and calls that an upgrade may leave in an earlier layout.
+//! Warns about the pending timers and calls that an upgrade may leave in an earlier layout, or that a revert converts.
 
 use std::collections::BTreeMap;
 
 use client::wire::{PlanCheck, Verdict};
-use machine::{Catalog, DataMigration, MigrationHistory, PlanApplication, Safeguards, TableStep};
+use machine::change::pending_migrations;
+use machine::{Catalog, DataMigration, MigrationHistory, PlanApplication, Safeguards, TableStep, Upgrade};
 
 use crate::codes::ApiError;
 use crate::service::Api;
@@ -28,7 +29,7 @@ enum Cause<'a> {
 impl Cause<'_> {
     fn affects(&self, kind: &str, command: &str) -> bool {
         match self {
-            Cause::Migration(it) => !(if kind == TIMERS { &it.timers } else { &it.calls }).contains(command),
+            Cause::Migration(it) => !converts(it, kind, command),
             Cause::Step(_) => true,
             Cause::Baseline { active, new } => {
                 let subject = format!("{kind}/{command}");
@@ -119,9 +120,44 @@ pub(super) async fn check(
         let affected = pending
             .iter()
             .filter(|((kind, command), _)| cause.affects(kind, command));
-        let listed = affected.map(|((kind, command), count)| format!("{kind} of command {command}: {count}"));
-        let listed = Vec::from_iter(listed).join("; ");
-        (!listed.is_empty()).then(|| cause.warning(&listed))
+        describe(affected).map(|listed| cause.warning(&listed))
     });
     Ok(checks.collect())
+}
+
+/// Warns about the pending timers and calls that the previous version would receive through `down` of a reverted migration.
+pub(super) async fn revert_warning(
+    api: &Api,
+    catalog: &Catalog,
+    upgrade: &Upgrade,
+) -> Result<Option<String>, ApiError> {
+    let name = &upgrade.application;
+    let [old, new] = [upgrade.from.unwrap_or_default(), upgrade.to].map(|it| catalog.history_of(name, it));
+    let reverted = pending_migrations(old, new).unwrap_or_default();
+    if reverted.iter().all(|it| it.timers.is_empty() && it.calls.is_empty()) {
+        return Ok(None);
+    }
+    let mut pending = count_pending(api, name).await?;
+    pending.retain(|(kind, command), _| reverted.iter().any(|it| converts(it, kind, command)));
+    Ok(describe(pending.iter()).map(|listed| {
+        format!(
+            "pending timers and calls that version {} has set are delivered as `down` has converted them, and any value \
+             that it drops is not retained after that ({listed})",
+            upgrade.to
+        )
+    }))
+}
+
+fn converts(migration: &DataMigration, kind: &str, command: &str) -> bool {
+    (if kind == TIMERS {
+        &migration.timers
+    } else {
+        &migration.calls
+    })
+    .contains(command)
+}
+
+fn describe<'p>(pending: impl Iterator<Item = (&'p (&'static str, String), &'p u64)>) -> Option<String> {
+    let listed = pending.map(|((kind, command), count)| format!("{kind} of command {command}: {count}"));
+    Some(Vec::from_iter(listed).join("; ")).filter(|it| !it.is_empty())
 }

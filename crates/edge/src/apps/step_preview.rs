@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::Request;
 use bytes::Bytes;
 use client::wire::{Code, DroppedValues, FinalizePreview, FinalizePreviewRequest, RevertPreview};
-use machine::{Action, Catalog, ChangeId, Feature, Requester, Right, Stage, TableId, Upgrade, Version};
+use machine::{Action, Catalog, ChangeId, Feature, Requester, Right, RunningSteps, Stage, TableId, Upgrade, Version};
 
 use super::changes::{show_stage, unknown};
 use crate::codes::{self, ApiError};
@@ -58,7 +58,15 @@ pub(crate) async fn revert(
     preview.warnings = catalog.untracked_split_warnings(id);
     preview.warnings.extend(loss_warning(&catalog, id));
     preview.warnings.extend(call_warning(&api, &catalog, upgrade));
-    if catalog.stepping(&upgrade.application).is_some_and(|it| it.change == id) {
+    if let Some(reverted) = catalog.upgrade(id) {
+        preview
+            .warnings
+            .extend(super::pending_payloads::revert_warning(&api, &catalog, reverted).await?);
+    }
+    if let Some(running) = catalog.stepping(&upgrade.application).filter(|it| it.change == id) {
+        preview
+            .warnings
+            .extend(removal_warning(&catalog, &upgrade.application, running));
         preview
             .warnings
             .extend(displaced_warning(&api, &upgrade.application).await?);
@@ -81,6 +89,19 @@ pub(super) fn reverted_migration(catalog: &Catalog, id: ChangeId) -> ChangeId {
     let upgrade = catalog.upgrade(id);
     let migration = upgrade.and_then(|upgrade| catalog.switched_migration(&upgrade.application));
     migration.map_or(id, |(migration, ..)| migration.max(id))
+}
+
+/// Returns a warning if the revert restores rows that a migration has removed, such as duplicates.
+fn removal_warning(catalog: &Catalog, name: &str, running: &RunningSteps) -> Option<String> {
+    let steps = running.steps.iter();
+    let migrations = steps.filter(|it| !catalog.history_of(name, it.bound.version).is_empty());
+    let count: u64 = migrations.map(|it| it.status.removing).sum();
+    (count > 0).then(|| {
+        format!(
+            "the revert restores the rows that the migration has removed (groups: {count}). The next upgrade decides again \
+             which rows to remove, so later writes can make it keep them, or remove others"
+        )
+    })
 }
 
 /// Returns a warning if values are displaced. A write through a step can displace those of other rows in its group.

@@ -103,13 +103,13 @@ pub(super) const PRECONDITIONS: [Precondition; 13] = [
     },
     Precondition {
         name: "shapes",
-        holds: "the version can read rows of every shape that has been written",
+        holds: "the version can read every layout in which rows are stored",
         may_be_forced: true,
         check: check_shapes,
     },
     Precondition {
         name: "moves",
-        holds: "the table moves cover all existing rows",
+        holds: "no existing rows are left unconverted",
         may_be_forced: false,
         check: check_moves,
     },
@@ -573,6 +573,9 @@ fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
 /// Checks that the new version can read every shape in which rows of its existing tables may be stored, and that its
 /// row schemas do not require a new shape.
 fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    if history::has_diverged(catalog, &plan.manifest.application, safeguards.contract.as_deref()) {
+        return Ok(());
+    }
     let Some((table, shape)) = unconverted_shape(catalog, plan, safeguards) else {
         let conflict = row_schemas::conflict(catalog, plan, safeguards);
         return conflict.map_or(Ok(()), |(_, reason)| Err(refused("shape_not_converted", reason)));

@@ -18,8 +18,8 @@ interface Declaration<A extends Aggregates> {
   /** The tables that the functions look up. Declare only the fields that they need. */
   reads?: Table<unknown>[];
   aggregates?: A;
-  /** Whether `up` gives the rows of a table that is grouped by key other keys. */
-  changesKeys?: boolean;
+  /** Whether `up` gives the rows of a table that is grouped by key the keys from `newKey`, or keys that it computes. */
+  changesKeys?: boolean | "computed";
   up: (group: Group, aggregates: { [N in keyof A]: AggregateLookup<A[N]> }) => void;
   down: (group: Group) => void;
 }
@@ -130,7 +130,8 @@ export function convertGroups<A extends Aggregates = Record<never, never>>(decla
     from: groupings(from),
     to: groupings(to),
     reads: reads.length > 0 ? readFields(reads) : undefined,
-    changes_keys: changesKeys || undefined,
+    changes_keys: changesKeys === true || undefined,
+    computes_keys: changesKeys === "computed" || undefined,
     aggregates:
       aggregates.length > 0
         ? Object.fromEntries(aggregates.map(([name, aggregate]) => [manifestName(name), aggregate.declaration]))

@@ -9,6 +9,7 @@ export interface GroupsDeclaration {
   to: Record<string, string>;
   reads: Record<string, string[]> | undefined;
   changes_keys: true | undefined;
+  computes_keys: true | undefined;
   aggregates: Record<string, AggregateDeclaration> | undefined;
 }
 

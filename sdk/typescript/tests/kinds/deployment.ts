@@ -74,14 +74,14 @@ export class Deployment {
   }
 
   /** Upgrades to the version with all of the kind's migrations. */
-  async upgrade(): Promise<void> {
+  async upgrade(needsApproval = this.kind.needsApproval): Promise<void> {
     const upgraded = this.run(
       "app",
       "upgrade",
       this.name,
       this.package(2, this.kind.after, this.kind.migrations.length),
     );
-    await Promise.all([upgraded, this.kind.needsApproval && Promise.race([this.#approve(), upgraded])]);
+    await Promise.all([upgraded, needsApproval && Promise.race([this.#approve(), upgraded])]);
     if (this.kind.generated === undefined) return;
     for (const [key, document] of await this.#scan(this.kind.generated)) {
       const placeholder = `<${(document as { name: string }).name}>`;

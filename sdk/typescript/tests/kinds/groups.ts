@@ -84,7 +84,7 @@ function newKeyType(): Kind {
     convertGroups({
       from: [source],
       to: [source],
-      changesKeys: true,
+      changesKeys: source === accounts || "computed",
       up(group) {
         const row = group.row<object>(source);
         if (row)

@@ -121,7 +121,8 @@ fn read_groups(name: String, groups: &GroupsDeclaration) -> Result<GroupConversi
             reads: steps::read_lookups(&groups.reads),
             ..Default::default()
         },
-        changes_keys: groups.changes_keys,
+        changes_keys: groups.changes_keys || groups.computes_keys,
+        computes_keys: groups.computes_keys,
         aggregates: groups.aggregates.iter().map(aggregate).collect::<Result<_, String>>()?,
     })
 }
@@ -138,7 +139,9 @@ pub(crate) fn show_migration(migration: &DataMigration) -> MigrationDeclaration 
 fn show_groups(conversion: &GroupConversion) -> GroupsDeclaration {
     let (StepDeclaration { from, to, reads, .. }, mut shown) =
         (steps::show(&conversion.step), GroupsDeclaration::default());
-    (shown.from, shown.to, shown.reads, shown.changes_keys) = (from, to, reads, conversion.changes_keys);
+    (shown.from, shown.to, shown.reads) = (from, to, reads);
+    shown.computes_keys = conversion.computes_keys;
+    shown.changes_keys = conversion.changes_keys && !conversion.computes_keys;
     for (name, aggregate) in &conversion.aggregates {
         let declared = shown.aggregates.entry(name.clone()).or_default();
         (declared.function, declared.table) = (aggregate.function.name().to_owned(), aggregate.table.clone());

@@ -80,7 +80,7 @@ struct RehearsalRun {
     rehearser: RecordingRehearser,
 }
 
-fn plan() -> RehearsalPlan {
+pub(super) fn plan() -> RehearsalPlan {
     RehearsalPlan {
         commands: 3,
         for_ms: 0,

@@ -9,8 +9,8 @@ pub(super) use self::released::warnings;
 use super::model::history::Sequences;
 use super::model::history::comparison::{self, pending_migrations};
 use crate::{
-    ApplicationVersion, Catalog, DataMigration, Decision, Direction, Manifest, MigrationHistory, PlanApplication,
-    Safeguards, TableMove, Version, refused,
+    ApplicationVersion, Catalog, Contract, DataMigration, Decision, Direction, Manifest, MigrationHistory,
+    PlanApplication, Safeguards, TableMove, Version, refused,
 };
 
 static NO_HISTORY: MigrationHistory = MigrationHistory::EMPTY;
@@ -217,8 +217,28 @@ pub(super) fn describe(catalog: &Catalog, plan: &PlanApplication, safeguards: &S
         [] => "the upgrade runs no migration".to_owned(),
         names => format!("the upgrade runs {}", names.join(", ")),
     };
-    Some(match history.migrations.len() - missing.len() {
-        0 => runs,
-        _ => format!("{runs}. Applied migrations convert no row again, even if their functions have changed"),
-    })
+    let applied = catalog.history_of(name, catalog.stored_version(name)?.manifest.version);
+    if applied.migrations.is_empty() {
+        return Some(runs);
+    }
+    let mut text = format!("{runs}. It does not repeat earlier migrations, even if you have corrected their functions");
+    let converted = BTreeSet::from_iter(applied.migrations.iter().flat_map(|it| &it.rows));
+    let unfinished = converted
+        .into_iter()
+        .filter(|it| catalog.shapes_stored(name, it, None).len() > 1);
+    let unfinished = Vec::from_iter(unfinished.map(String::as_str)).join(", ");
+    if !unfinished.is_empty() {
+        text += &format!(
+            ". However, the rows of {unfinished} that are still stored in an earlier layout are read with this version's \
+             functions. To correct all rows alike, revert that migration first"
+        );
+    }
+    Some(text)
+}
+
+/// Returns whether [`check`] rejects a history as diverged. The remedies of other checks would then be misleading.
+pub(super) fn has_diverged(catalog: &Catalog, application: &str, contract: Option<&Contract>) -> bool {
+    let stored = catalog.stored_version(application);
+    let applied = stored.map(|it| catalog.history_of(application, it.manifest.version));
+    applied.is_some_and(|applied| pending_migrations(applied, contract.map_or(&NO_HISTORY, |it| &it.history)).is_err())
 }

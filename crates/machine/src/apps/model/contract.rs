@@ -258,11 +258,12 @@ impl Contract {
             return Err(Error::new("/config", "its configuration must be a JSON object".into()));
         }
         indexes::check(&self.indexes, manifest)?;
+        if !self.history.is_empty() {
+            self.check_history(manifest)?;
+        }
         moves::check(&self.moves, manifest)?;
         if self.history.is_empty() {
             crate::tables::model::steps::spec::check(&self.steps)?;
-        } else {
-            self.check_history(manifest)?;
         }
         self.events.check(manifest)
     }

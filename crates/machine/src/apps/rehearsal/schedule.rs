@@ -5,26 +5,36 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::calls::model::StoredCall;
+use crate::calls::model::request::Request;
 use crate::calls::model::rows::{self, CALL_TABLE};
 use crate::command::buffer::expiry_time;
 use crate::command::tables::Tables;
+use crate::command::write_path::WritePath;
 use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::tables::model::json;
+use crate::tables::model::timers::stamp::Carrier;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
-use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError};
+use crate::{Applications, Index, Misuse, Schedule, StateRead, Stop, TimeMs, TransformError};
 
 /// Returns the schedules of the active and the new version. Both schedules cover every timer and expiry that either
 /// version has written. A version that leaves a timer unchanged therefore has the same schedule as one that sets the
-/// timer to its current value.
+/// timer to its current value. Payloads and contexts are compared as the new version would receive them.
 pub(super) fn schedules(
     state: &dyn StateRead,
-    tables: &Tables<'_>,
-    real: &Effects,
-    new_tables: &Tables<'_>,
-    new: &Effects,
+    (tables, real): (&Tables<'_>, &Effects),
+    (new_tables, new): (&Tables<'_>, &Effects),
+    (time, index): (TimeMs, Index),
     converter: &mut dyn Applications,
 ) -> Result<(Schedule, Schedule), Stop> {
+    let migrated = |carrier, key: &[u8], stored: Bytes, converter: &mut dyn Applications| {
+        let mut path = WritePath::read_only(new_tables, state, converter, time, index);
+        match path.steps().document_in_layout(carrier, key, stored.clone()) {
+            Ok(document) => Ok(document),
+            Err(Misuse::Failed(_)) => Ok(stored),
+            Err(Misuse::Stop(stop)) => Err(stop),
+        }
+    };
     let manifest = &tables.version.manifest;
     let timers = key_of(&manifest.application, b"");
     // The expiry times of moved rows are propagated back to the active version's tables, and are compared there.
@@ -45,7 +55,10 @@ pub(super) fn schedules(
         };
         if let Some(key) = whole.strip_prefix(&timers[..]) {
             for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
-                let timer = after(effects)?.as_ref().and_then(StoredTimer::read);
+                let timer = match after(effects)?.and_then(|row| parts(&row.document)) {
+                    Some((at, stored)) => StoredTimer::read(at, &migrated(Carrier::Timer, key, stored, converter)?),
+                    None => None,
+                };
                 let timer = timer.map(|timer| timer.upcast(new_tables, converter)).transpose()?;
                 schedule
                     .timers
@@ -64,21 +77,25 @@ pub(super) fn schedules(
             continue;
         };
         for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
-            let call = call_after(state, effects, whole)?;
+            let stored = call_after(state, effects, whole)?;
+            let document = stored
+                .map(|it| migrated(Carrier::Call, key, it, converter))
+                .transpose()?;
+            let call = document.and_then(|it| Some(Request::parse(&it).ok()?.normalized()));
             schedule.calls.insert(Bytes::copy_from_slice(key), call);
         }
     }
     Ok(both)
 }
 
-/// Returns the normalized request of a call after a command.
+/// Returns the document of a call after a command.
 fn call_after(state: &dyn StateRead, effects: &Effects, key: &[u8]) -> Result<Option<Bytes>, Stop> {
     let row = match effects.writes.get(CALL_TABLE, key) {
         Some(row) => row.clone(),
         None => state.get(CALL_TABLE, key)?,
     };
     let call = row.and_then(|row| StoredCall::from_bytes(&row.document).ok());
-    Ok(call.and_then(|call| Some(call.request()?.normalized())))
+    Ok(call.map(|call| call.document))
 }
 
 /// The parts of a timer that determine what it does.
@@ -90,9 +107,8 @@ struct StoredTimer {
 }
 
 impl StoredTimer {
-    fn read(row: &Row) -> Option<StoredTimer> {
-        let (at, document) = parts(&row.document)?;
-        let member = |pointer| json::find(&document, pointer).map(json::value);
+    fn read(at: TimeMs, document: &[u8]) -> Option<StoredTimer> {
+        let member = |pointer| json::find(document, pointer).map(json::value);
         let version = member("/version").map_or(Some(1), |text| std::str::from_utf8(text).ok()?.parse().ok());
         Some(StoredTimer {
             at,

@@ -126,8 +126,8 @@ impl Machine {
         let mut old = real.end(tables);
         let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
         if both_applied && catalog.has(Feature::RehearsedTimers) {
-            (old.schedule, new.schedule) =
-                schedules(read, tables, real.effects, &candidate, &effects, path.buffer.converter)?;
+            let (active, now) = ((tables, real.effects), (self.position.time, at.index));
+            (old.schedule, new.schedule) = schedules(read, active, (&candidate, &effects), now, path.buffer.converter)?;
         }
         rehearser.tried(Trial {
             wordless: catalog.has(Feature::WordlessDigests),

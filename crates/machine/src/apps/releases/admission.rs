@@ -2,6 +2,7 @@
 
 use super::migrations::{Migrations, has_migration};
 use super::{Release, backfill, targets};
+use crate::apps::history;
 use crate::{Catalog, ChangeId, Decision, Feature, refused};
 
 /// Returns whether the application's releases can be stacked. The upgrades of the built-in application implement
@@ -13,7 +14,8 @@ pub(in crate::apps) fn applies_to(catalog: &Catalog, name: &str) -> bool {
 /// Checks a release against the open changes of its application.
 pub(in crate::apps) fn check(catalog: &Catalog, release: Release<'_>) -> Result<(), Decision> {
     check_unsettled(catalog, release)?;
-    let Some((id, problem)) = migration_conflict(catalog, release) else {
+    let has_diverged = history::has_diverged(catalog, release.application(), release.contract);
+    let Some((id, problem)) = migration_conflict(catalog, release).filter(|_| !has_diverged) else {
         return Ok(());
     };
     let (name, version) = (release.application(), release.version());

@@ -45,9 +45,28 @@ fn failure(run: Run<'_>, reason: &str) -> Misuse {
 /// reply to a cluster that runs an older release.
 const LIMIT_EXCEEDED: &str = "nothing was changed, because the write exceeds a limit of the open migration";
 
-/// Returns whether a command has failed because of a step's limit. That is no fault of the version, so it causes no revert.
+const KEY_RESERVED: &str = "nothing was changed, because the write uses a key that is reserved by the open migration";
+
+/// Returns whether a command has failed because of a step's limit or reserved key. Any client can cause that, so it causes no
+/// revert.
 pub(crate) fn is_limit_failure(failure: &Failure) -> bool {
-    matches!(failure, Failure::Message { code: FailureCode::TooLarge, text } if text.starts_with(LIMIT_EXCEEDED))
+    match failure {
+        Failure::Message {
+            code: FailureCode::TooLarge,
+            text,
+        } => text.starts_with(LIMIT_EXCEEDED),
+        Failure::Message {
+            code: FailureCode::MigrationFailed,
+            text,
+        } => text.starts_with(KEY_RESERVED),
+        _ => false,
+    }
+}
+
+fn reserved_key(run: Run<'_>, key: &[u8], reason: &str) -> StepError {
+    let (name, key) = (&run.spec().name, String::from_utf8_lossy(key));
+    let text = format!("{KEY_RESERVED} {name}: {key:?} {reason}. Use another key, or finalize the change");
+    Misuse::Failed(Failure::new(FailureCode::MigrationFailed, text)).into()
 }
 
 fn limit_failure(catalog: &Catalog, run: Run<'_>, reason: &str) -> Misuse {
@@ -112,8 +131,8 @@ impl<'a> Steps<'_, 'a> {
             let old_id = self.unlink(run, id, &mut shared)?;
             let merged = self.merge_back(run, id, old_id.as_ref(), changes, changed);
             let update = in_group(self.tables.catalog, run, id, merged)?;
-            if had_own_key && update.new.is_empty() {
-                self.end_own_key(run, id)?;
+            if let Some(old_id) = old_id.filter(|_| had_own_key && update.new.is_empty()) {
+                self.end_own_key(run, id, &old_id)?;
             }
             updates.push(update);
             if self.step_work().cost > COST_MAX {
@@ -187,12 +206,8 @@ impl<'a> Steps<'_, 'a> {
     fn dependent_groups(&mut self, run: Run<'a>, changes: &Changes) -> Result<Vec<Bytes>, Misuse> {
         let (ledger, max) = (run.ledger()?, limits::STEP_DEPENDENTS_MAX);
         let mut rows = Vec::new();
-        for (key, previous) in changes.get(&(ledger, Shape(0))).into_iter().flatten() {
-            let row = watch(Layout::Old, ledger, key);
-            // References to a deleted row do not prevent its deletion.
-            if !previous.has_ended || self.watchers(run, row, &[], max + 1)?.len() <= max {
-                rows.push((row, "a changed key".to_owned()));
-            }
+        for (key, _) in changes.get(&(ledger, Shape(0))).into_iter().flatten() {
+            rows.push((watch(Layout::Old, ledger, key), "a changed key".to_owned()));
         }
         for name in self.changed_lookups(run, Layout::New, changes)? {
             rows.push((
@@ -302,11 +317,21 @@ impl<'a> Steps<'_, 'a> {
         let group = GroupKey::new(Layout::Old, old_id);
         let link = self.link_of(run, &group)?;
         if link.as_ref().is_some_and(|it| it.new_id.is_some()) {
+            if run.conversion.is_some_and(|it| it.changes_keys) {
+                return Err(reserved_key(run, old_id, "is the old key of another row"));
+            }
             return Err(format!("another group is also converted to the old {}", describe_group(old_id)).into());
         }
         if let Some(link) = link {
             // The step has removed this group with the operator's approval, and the new version now reuses its id.
             let removed = self.indexed_rows(run, Layout::Old, Some(old_id))?;
+            if run.conversion.is_some() && self.is_referenced(run, &removed)? {
+                return Err(reserved_key(
+                    run,
+                    old_id,
+                    "is the key of a removed row, to which a revert would restore references",
+                ));
+            }
             self.displace_removed(run, update, &removed)?;
             self.replace_link(run, &group, &link, &Link::default())?;
         }

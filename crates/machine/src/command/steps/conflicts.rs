@@ -1,5 +1,5 @@
-//! Displaces the values of a reverted step that cannot return: those that would violate a schema or a unique index, and
-//! those whose table another change replaces.
+//! Displaces the values of a reverted step that cannot return: those that would violate a schema or a unique index or
+//! take the key of another row, and those whose table another change replaces.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::tables::model::steps::ledger::GroupKey;
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows};
-use crate::{Misuse, TableId};
+use crate::{Feature, Misuse, TableId};
 
 impl<'a> Steps<'_, 'a> {
     /// Removes the restored values that the new schemas reject from `rows` and from the remainder, and returns them.
@@ -56,6 +56,40 @@ impl<'a> Steps<'_, 'a> {
         };
         let old = outcome(self.indexed_rows(run, Layout::Old, group.id_in(Layout::Old).as_ref()))?.unwrap_or_default();
         Ok(Some((group, old.into_keys().next())))
+    }
+
+    /// Resolves a conflict between `group` and the owner of the new row `name`, if either has only restored that row. The
+    /// group then loses its values of that table, which can depend on each other. Returns whether the conflict has ended.
+    pub(super) fn displace_contested(&mut self, run: Run<'a>, group: &GroupKey, name: &Name) -> Result<bool, Misuse> {
+        let rival = self
+            .origin_of(run, name)?
+            .and_then(|(rival, _)| rival.id_in(Layout::Old));
+        let Some((own, rival)) = group.id_in(Layout::Old).zip(rival) else {
+            return Ok(false);
+        };
+        if !self.tables.catalog.has(Feature::RegroupedRows)
+            || !self.produces(run, &own, name)?
+            || !self.produces(run, &rival, name)?
+        {
+            return Ok(false);
+        }
+        for id in [own, rival] {
+            let loser = GroupKey::new(Layout::Old, &id);
+            let key = StepRemainder::key_of(&loser);
+            let mut remainder = step_changes::step_remainder(self.buffer, run, &key)?.unwrap_or_default();
+            let items = remainder.take_table_of(name);
+            if items.is_empty() {
+                continue;
+            }
+            let old = outcome(self.indexed_rows(run, Layout::Old, Some(&id)))?.unwrap_or_default();
+            self.displace_from_group(run, Layout::Old, old.keys().next(), items)?;
+            self.put_remainder(run, &key, &remainder)?;
+            if loser != *group {
+                self.convert_forward(run, &loser)?;
+            }
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     /// Displaces the restored values of `fields`, in which the new row `at` equals the row `rival`. Returns whether it had any.

@@ -8,11 +8,11 @@ use super::lookups::Lookups;
 use super::{StepError, Steps, outcome};
 use crate::command::step_changes::{self, Changes, Run};
 use crate::tables::model::steps::ledger::{GroupKey, Link, Problem, watch};
-use crate::tables::model::steps::messages::{check_size, group_of, nearly_full, undeclared_key_change};
+use crate::tables::model::steps::messages::{check_size, group_of, nearly_full};
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows, Value, describe_row};
-use crate::{Feature, Grouping, Misuse, RunningSteps};
+use crate::{Feature, Misuse, RunningSteps};
 
 /// A group in both layouts.
 #[derive(Default)]
@@ -31,18 +31,6 @@ pub(super) fn describe_group(id: &[u8]) -> String {
         "group {:?}",
         String::from_utf8_lossy(id.strip_prefix(&[u8::MAX]).unwrap_or(id))
     )
-}
-
-/// Returns a table whose only row in a group has another key in the new layout.
-fn rekeyed_table<'r>(run: Run<'_>, old: &'r Rows, new: &Rows) -> Option<&'r String> {
-    let is_keyed = |table: &String| {
-        [&run.spec().from, &run.spec().to]
-            .iter()
-            .all(|it| it.get(table) == Some(&Grouping::Key))
-    };
-    let mut rows = old.keys().filter(|(table, _)| is_keyed(table));
-    let found = rows.find(|(table, key)| new.keys().any(|it| it.0 == *table && it.1 != key));
-    found.map(|(table, _)| table)
 }
 
 impl<'a> Steps<'_, 'a> {
@@ -180,6 +168,9 @@ impl<'a> Steps<'_, 'a> {
             }
         }
         if let Some(name) = self.rival_row(run, group, &derived, existing)? {
+            if self.displace_contested(run, group, &name)? {
+                return self.derive_group(run, group, existing, link);
+            }
             wait_for(&name)?;
             return Err(format!(
                 "its result conflicts with {}, which another group produces",
@@ -211,11 +202,7 @@ impl<'a> Steps<'_, 'a> {
             Err(_) if remainder.is_complete && remainder.anchor.is_none() => Rows::new(),
             converted => converted?,
         };
-        if run.conversion.is_some_and(|it| !it.changes_keys)
-            && let Some(table) = rekeyed_table(run, &old, &converted)
-        {
-            return Err(format!("`up` failed: {}", undeclared_key_change(table)).into());
-        }
+        self.check_declared_keys(run, &old, &converted)?;
         let (mut displaced, lookups) = (Vec::new(), lookups.results.len());
         let mut new = remainder.apply(&converted, &mut displaced);
         displaced.extend(self.remove_violations(run, id, remainder, &converted, &mut new)?);
@@ -275,6 +262,12 @@ impl<'a> Steps<'_, 'a> {
             self.convert_forward(run, &rival)?;
         }
         Ok(None)
+    }
+
+    /// Returns whether an old group's conversion has a row. Its stored rows can be outdated.
+    pub(super) fn produces(&mut self, run: Run<'a>, id: &Bytes, name: &Name) -> Result<bool, Misuse> {
+        let derived = outcome(self.restore_group(run, id, &mut Link::default()))?;
+        Ok(derived.is_ok_and(|it| it.new.contains_key(name)))
     }
 
     /// Checks that `down` leads back to the group, and records its lookups. Returns an old row that the new layout lacks.

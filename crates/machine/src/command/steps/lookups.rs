@@ -194,6 +194,9 @@ impl<'a> Steps<'_, 'a> {
         if owner.conversion.is_some_and(|it| !it.changes_keys) {
             return Err(messages::undeclared_key_change(table).into());
         }
+        if owner.conversion.is_some_and(|it| it.computes_keys) {
+            return Err(messages::unknown_computed_key(table).into());
+        }
         let generated = generated_key(self.buffer.application(), &owner.spec().name, id);
         if let Some((_, own)) = lookups
             .own_key

@@ -10,8 +10,8 @@ use super::{StepError, Steps, outcome};
 use crate::command::step_changes::{self, Run};
 use crate::command::{calls, timers};
 use crate::tables::model::json;
-use crate::tables::model::steps::Name;
 use crate::tables::model::steps::spec::Layout;
+use crate::tables::model::steps::{Name, messages};
 use crate::tables::model::timers::stamp::{Carrier, Stamp, is_stamped, with_member};
 use crate::{DataMigration, Failure, FailureCode, Feature, MigrationHistory, Misuse, Version, limits};
 
@@ -207,7 +207,7 @@ impl<'a> Steps<'_, 'a> {
         let output = self.call_function(version, &query, value, &mut |steps, name| {
             lookups += 1;
             if lookups > limits::STEP_LOOKUPS_MAX {
-                return Err(Err(crate::tables::model::steps::messages::too_many_lookups().into()));
+                return Err(Err(messages::too_many_lookups().into()));
             }
             let (key, is_chosen) = steps.translate_key(migration, layout, &name).map_err(Err)?;
             has_chosen_key |= is_chosen;
@@ -230,9 +230,13 @@ impl<'a> Steps<'_, 'a> {
         (table, key): &Name,
     ) -> Result<(Bytes, bool), StepError> {
         let table = table.strip_prefix(if layout == Layout::Old { NEW_KEY } else { OLD_KEY });
-        let found = table.and_then(|table| Some((table, &migration.rekeying(table)?.step.name)));
-        let (table, step) =
+        let found = table.and_then(|table| Some((table, migration.rekeying(table)?)));
+        let (table, conversion) =
             found.ok_or_else(|| "it can only translate the keys that its own migration changes".to_owned())?;
+        if layout == Layout::Old && conversion.computes_keys {
+            return Err(messages::unknown_computed_key(table).into());
+        }
+        let step = &conversion.step.name;
         let generated = generated_key(self.buffer.application(), step, key);
         let run: Option<Run<'a>> = step_changes::step_runs(self.buffer).find(|it| it.spec().name == *step);
         let lookups = &mut Lookups::default();

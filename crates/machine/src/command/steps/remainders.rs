@@ -55,7 +55,7 @@ impl<'a> Steps<'_, 'a> {
             .put_record(self.buffer, run.store, key, Some(after).filter(|it| !it.is_empty()))
     }
 
-    fn pinned(&self, run: Run<'_>, name: &Name) -> Result<PinnedRow, Misuse> {
+    pub(super) fn pinned(&self, run: Run<'_>, name: &Name) -> Result<PinnedRow, Misuse> {
         Ok(remainders::read_record(self.buffer, run.store, &PinnedRow::key(name))?.unwrap_or_default())
     }
 

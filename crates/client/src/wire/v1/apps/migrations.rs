@@ -43,9 +43,12 @@ pub struct GroupsDeclaration {
     /// The tables that the functions look up, each with the fields that they need, or with `*` for all fields.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reads: BTreeMap<String, Vec<String>>,
-    /// Whether `up` gives rows other keys.
+    /// Whether `up` gives rows generated keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes_keys: bool,
+    /// Whether `up` gives rows keys that it computes itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub computes_keys: bool,
     /// The aggregates that `up` looks up, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub aggregates: BTreeMap<String, AggregateDeclaration>,

@@ -114,6 +114,19 @@ fn parse(document: &[u8]) -> Value {
     serde_json::from_slice(document).unwrap()
 }
 
+fn requests(commands: &[Value]) -> Body {
+    let request = |writes: &Value| Request {
+        caller: None,
+        request_key: None,
+        idempotency_key: None,
+        application: "notes".into(),
+        command: "put".into(),
+        version: 1,
+        payload: writes.to_string().into(),
+    };
+    Body::Requests(commands.iter().map(request).collect())
+}
+
 fn table(name: &str, shape: u16, converts: &[u16]) -> TableSpec {
     TableSpec {
         name: name.into(),
@@ -149,6 +162,7 @@ struct Layout {
     finalize: bool,
     skip_scan: bool,
     allow_breaking: bool,
+    rehearse: bool,
 }
 
 impl Layout {
@@ -209,6 +223,10 @@ impl Shop {
     }
 
     fn apply(&mut self, body: Body) -> Output {
+        self.apply_beside(body, None)
+    }
+
+    fn apply_beside(&mut self, body: Body, rehearser: Option<&mut dyn Rehearser>) -> Output {
         self.run.time += 1;
         let entry = Entry {
             time: TimeMs(self.run.time),
@@ -218,7 +236,7 @@ impl Shop {
             applications: &mut self.code(),
             converter: &mut self.code(),
             txn: &mut self.run.rows,
-            rehearser: None,
+            rehearser: rehearser.map(|it| -> &mut dyn Rehearser { it }),
             level_max: LEVEL_MAX,
         };
         let index = self.run.machine.applied().next();
@@ -231,16 +249,7 @@ impl Shop {
 
     /// Sends several commands in one entry.
     fn send_all(&mut self, commands: &[Value]) -> Vec<Outcome> {
-        let request = |writes: &Value| Request {
-            caller: None,
-            request_key: None,
-            idempotency_key: None,
-            application: "notes".into(),
-            command: "put".into(),
-            version: 1,
-            payload: writes.to_string().into(),
-        };
-        match self.apply(Body::Requests(commands.iter().map(request).collect())) {
+        match self.apply(requests(commands)) {
             Output::Replies(replies) => replies.into_iter().map(|reply| reply.outcome).collect(),
             other => panic!("{other:?}"),
         }
@@ -289,6 +298,7 @@ impl Shop {
                 revert_on_trap: self.version > 1 && !layout.replace && !finalize,
                 replace: layout.replace,
                 skip_scan: layout.skip_scan,
+                rehearse: layout.rehearse.then(super::rehearsal::plan),
                 allow_breaking: layout.allow_breaking.then(|| "test".to_owned()),
                 ..Safeguards::default()
             },

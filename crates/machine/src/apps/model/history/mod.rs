@@ -93,11 +93,14 @@ pub struct GroupConversion {
     pub step: TableStep,
     /// Whether `up` may give a row another key.
     pub changes_keys: bool,
+    /// Whether those keys can differ from the generated ones, so that no function can request a new key.
+    pub computes_keys: bool,
     pub aggregates: BTreeMap<String, Aggregate>,
 }
 record!(GroupConversion {
     step,
     changes_keys,
+    computes_keys,
     aggregates
 });
 
@@ -200,6 +203,14 @@ impl MigrationHistory {
             .rev()
             .filter(|it| it.rows.contains(table))
             .nth(later)
+    }
+
+    /// Returns whether any migration, including those in the baseline, converts timers or calls.
+    #[must_use]
+    pub fn converts_timers_or_calls(&self) -> bool {
+        let is_carried = |subject: &String| Carrier::ALL.iter().any(|it| subject.starts_with(&it.subject("")));
+        self.baseline.subjects.keys().any(is_carried)
+            || self.migrations.iter().any(|it| it.subjects().iter().any(is_carried))
     }
 
     /// Returns the name of the baseline's last migration of a command's timers or calls, and the later ones.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{DataMigration, MigrationHistory, Sequences};
 use crate::manifest::Error;
 use crate::tables::model::steps::spec::invalid_name;
-use crate::{Contract, Grouping, Manifest, Shape, limits};
+use crate::{Contract, Grouping, Manifest, Shape, TableMove, limits};
 
 const TIMESTAMP_DIGITS: usize = 14;
 /// Leaves space for the timestamp, and for the number of a step, within the length of a name.
@@ -131,6 +131,12 @@ impl Contract {
     /// Checks the history, and that the shapes, chains and steps are those that follow from it.
     pub(crate) fn check_history(&self, manifest: &Manifest) -> Result<(), Error> {
         self.history.check()?;
+        if let Some(TableMove { from, to, .. }) = self.moves.iter().find(|it| manifest.table(&it.to).is_none()) {
+            let reason = format!(
+                "a migration renames table {from} to {to}, which is not declared: rename it in the application too"
+            );
+            return Err(Error::new("/migrations", reason));
+        }
         let mut tables = manifest.tables.clone();
         self.history.assign_shapes(&mut tables);
         let is_derived = tables == manifest.tables

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::pairing::{edited_rows, unchanged_rows};
+use super::pairing::{edited_rows, hidden_rows, unchanged_rows};
 use super::remainder::{StepRemainder, document, expiry};
 use super::{Name, Rows, Value};
 use crate::tables::model::remainders::patch::{self, Item};
@@ -22,11 +22,17 @@ pub(crate) struct Merge {
 impl Merge {
     /// Applies a write that changes the converted rows from `before` to `after`.
     pub(crate) fn apply(&mut self, before: &Rows, after: &Rows) {
-        let actual = std::mem::take(&mut self.rows);
+        let mut actual = std::mem::take(&mut self.rows);
         if after.is_empty() {
             return self
                 .removed
                 .extend(StepRemainder::between(&actual, Some(before)).items());
+        }
+        if self.keeps_keys {
+            let tables = unmatched_tables(&actual, before, after).into_iter();
+            let hidden = tables.flat_map(|table| hidden_rows(table, &actual, before).unwrap_or_default());
+            let hidden = BTreeSet::from_iter(hidden.filter(|name| !after.contains_key(*name)).cloned());
+            self.rows.extend(actual.extract_if(.., |name, _| hidden.contains(name)));
         }
         let unmatched = unmatched_tables(&actual, before, after);
         let (unchanged, mut covered): (BTreeSet<_>, BTreeSet<_>) = unmatched

@@ -148,6 +148,18 @@ pub(crate) fn undeclared_key_change(table: &str) -> String {
     format!("it changes a key of table {table}, but the migration does not declare that it changes keys")
 }
 
+pub(crate) fn undeclared_computed_key(table: &str) -> String {
+    format!(
+        "it gives a row of table {table} another key than the generated one, but does not declare that it computes keys"
+    )
+}
+
+pub(crate) fn unknown_computed_key(table: &str) -> String {
+    format!(
+        "it requests a generated key of table {table}, whose keys the migration computes. Compute it in the same way"
+    )
+}
+
 pub(crate) const OVERSIZED_RESULT: &str = "bytes is too large";
 
 /// Returns whether a group has failed because of its size, and not because of a fault in a function.

@@ -8,6 +8,9 @@ use crate::tables::model::remainders::equality::{Members, members};
 /// The number of field names above which rows are not paired. Changing it requires a new level.
 const FIELDS_MAX: usize = 256;
 
+/// The number of comparisons of fields above which no hidden rows are found. Changing it requires a new level.
+const COMPARISONS_MAX: usize = 1 << 20;
+
 type Content<'r> = Vec<Option<&'r [u8]>>;
 
 /// Returns the actual rows of `table` that a write leaves unchanged, each with its name in `after`.
@@ -49,15 +52,39 @@ pub(super) fn edited_rows<'r>(
     if has_shifted { Vec::new() } else { pairs }
 }
 
+fn objects<'r>(table: &str, rows: &'r Rows) -> Option<Vec<(&'r Name, Members<'r>)>> {
+    let own = rows.iter().filter(|(name, _)| name.0 == table);
+    own.map(|(name, value)| Some((name, members(&value.document)?)))
+        .collect()
+}
+
+/// Returns the actual rows of `table` that the other layout does not represent, such as all children but the first. This
+/// requires each converted row to have more fields in common with one actual row than with any other.
+pub(super) fn hidden_rows<'r>(table: &str, actual: &'r Rows, converted: &Rows) -> Option<BTreeSet<&'r Name>> {
+    let (actual, converted) = (objects(table, actual)?, objects(table, converted)?);
+    let fields: usize = converted.iter().map(|(_, row)| row.len()).sum();
+    if actual.len() <= converted.len() || actual.len() * fields > COMPARISONS_MAX {
+        return None;
+    }
+    let mut hidden = BTreeSet::from_iter(actual.iter().map(|(name, _)| *name));
+    for (_, row) in &converted {
+        let common = |other: &Members<'_>| row.iter().filter(|(field, it)| other.get(*field) == Some(*it)).count();
+        let mut ranked = Vec::from_iter(actual.iter().map(|(name, other)| (common(other), *name)));
+        ranked.sort_unstable();
+        let [.., (second, _), (best, name)] = ranked[..] else {
+            return None;
+        };
+        if best == second || !hidden.remove(name) {
+            return None;
+        }
+    }
+    Some(hidden)
+}
+
 /// Returns each actual row with its converted row, if they correspond one to one. Only the fields that distinguish the
 /// converted rows are compared, because any other field may be a default for a value that the conversion has lost.
 pub(crate) fn pair<'r>(table: &str, actual: &'r Rows, converted: &'r Rows) -> Option<Vec<(&'r Name, &'r Name)>> {
-    let objects = |rows: &'r Rows| -> Option<Vec<(&'r Name, Members<'r>)>> {
-        let own = rows.iter().filter(|(name, _)| name.0 == table);
-        own.map(|(name, value)| Some((name, members(&value.document)?)))
-            .collect()
-    };
-    let (actual, converted) = (objects(actual)?, objects(converted)?);
+    let (actual, converted) = (objects(table, actual)?, objects(table, converted)?);
     let (_, first) = converted.first()?;
     let mut fields: BTreeSet<_> = converted.iter().flat_map(|(_, row)| row.keys()).collect();
     if fields.len() > FIELDS_MAX {

@@ -168,6 +168,18 @@ impl StepRemainder {
         items
     }
 
+    /// Removes and returns all values in the table of the row `name`, if `up` does not derive that row.
+    pub(crate) fn take_table_of(&mut self, name: &Name) -> Vec<(Name, Item)> {
+        let creates_row = |patch: &RowPatch| patch.items.iter().any(|it| it.pointer.is_empty() && it.value.is_some());
+        if self.is_complete || !self.patches.get(name).is_some_and(creates_row) {
+            return Vec::new();
+        }
+        let mut items = self.items();
+        items.retain(|((table, _), _)| *table == name.0);
+        self.patches.retain(|(table, _), _| *table != name.0);
+        items
+    }
+
     /// Returns whether a pin has the value of an aggregate. It applies for as long as the aggregate has that value.
     pub(crate) fn is_aggregate(name: &Name) -> bool {
         name.0.starts_with(AGGREGATE)

@@ -104,10 +104,15 @@ fn check_is_latest(migration: &Table, later: &[&Table]) -> Result<(), CliError> 
     Ok(())
 }
 
+const KEY_FLAGS: [&str; 2] = ["changes_keys", "computes_keys"];
+
 /// Returns why exchanging a migration's functions does not undo it.
 fn obstacle(migration: &Table) -> Option<&'static str> {
     manifest::tables(migration, "groups").into_iter().find_map(|groups| {
-        if groups.get("changes_keys").and_then(Value::as_bool) == Some(true) {
+        if KEY_FLAGS
+            .iter()
+            .any(|flag| groups.get(*flag).and_then(Value::as_bool) == Some(true))
+        {
             Some("changes keys, and finalizing has discarded the old ones")
         } else if entries(groups, "aggregates").next().is_some() {
             Some("has aggregates, which `down` cannot look up")
@@ -192,9 +197,9 @@ fn inverse_groups(groups: &Table) -> Table {
     let mut inverse = Table::from_iter([("from".to_owned(), from.into()), ("to".to_owned(), copy("from").into())]);
     inverse.extend((!reads.is_empty()).then(|| ("reads".to_owned(), reads.into())));
     inverse.extend(
-        groups
-            .get("changes_keys")
-            .map(|value| ("changes_keys".to_owned(), value.clone())),
+        KEY_FLAGS
+            .into_iter()
+            .filter_map(|flag| Some((flag.to_owned(), groups.get(flag)?.clone()))),
     );
     inverse
 }

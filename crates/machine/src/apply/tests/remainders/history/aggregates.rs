@@ -81,7 +81,10 @@ fn duplicates_are_merged_in_one_release() {
         (shop.rows("accounts"), shop.rows("posts")),
         (json!({"a": {"email": "x"}}), json!({"p": {"account": "a"}}))
     );
+    shop.assert_reserved("c");
     shop.put("posts", "p", json!({"account": "a", "text": 1}));
+    shop.assert_reserved("c");
+    shop.put("accounts", "b", json!({"email": "nothing refers to this key"}));
     shop.revert();
     assert_eq!(shop.rows("posts")["p"], json!({"account": "c", "text": 1}));
     assert_eq!(shop.rows("accounts").as_object().unwrap().len(), 3);

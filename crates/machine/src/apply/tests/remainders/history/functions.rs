@@ -31,6 +31,24 @@ pub(in super::super) fn migrate(function: &str, document: &Value) -> Value {
     }
 }
 
+/// Turns an account's optional `role` into a child row. The old layout shows only the first child.
+fn roles(is_up: bool, id: &str, rows: &[Value]) -> Vec<Value> {
+    let role = rows.iter().find_map(|it| it["document"].get("role"));
+    match role {
+        _ if rows.iter().all(|it| it["table"] != "accounts") => Vec::new(),
+        None => vec![row("accounts", id, json!({}))],
+        Some(role) if is_up => vec![
+            row("accounts", id, json!({})),
+            row(
+                "roles",
+                &format!("{id}/{}", text(role)),
+                json!({"account": id, "role": role}),
+            ),
+        ],
+        Some(role) => vec![row("accounts", id, json!({"role": role}))],
+    }
+}
+
 /// Runs the function `query`. `None` is a trap.
 pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Context) -> Option<Value> {
     let mut get = |table: &str, key: &str| {
@@ -50,6 +68,9 @@ pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Contex
         "rekey/calls/trap/up" => return get("/new-key/accounts", text(input)),
         "rekey/calls/trap/down" => return get("/old-key/accounts", text(input)),
         _ => {}
+    }
+    if function.starts_with("roles/") {
+        return Some(roles(function == "roles/up", id, input["rows"].as_array()?).into());
     }
     let mut rows = Vec::new();
     for (table, key, it) in input["rows"]

@@ -107,6 +107,15 @@ fn shortened(migrations: &[DataMigration], count: usize) -> Layout {
 }
 
 impl Shop {
+    /// Asserts that an account cannot be created under `key`, and that the attempt causes no revert.
+    #[track_caller]
+    fn assert_reserved(&mut self, key: &str) {
+        let outcome = self.send(json!([["accounts", key, {"email": key}]]));
+        let is_named = matches!(&outcome, Outcome::Failed(Failure::Message { text, .. }) if text.contains("reserved"));
+        assert!(is_named, "{outcome:?}");
+        assert_eq!(self.catalog().changes[&self.change].stage, Stage::Switched);
+    }
+
     /// Asserts that a plan is rejected with a code, and with a reason that names `subject`.
     #[track_caller]
     fn rejects(&mut self, layout: &Layout, expected: &str, subject: &str) {
@@ -157,6 +166,31 @@ fn undone_migration_runs_again_under_new_name() {
     assert_eq!(shop.rows("accounts")["a"]["amount"], 1200);
 }
 
+fn checks(shop: &Shop, layout: &Layout) -> String {
+    format!("{:?}", shop.dry_run(layout).checks)
+}
+
+#[test]
+fn diverged_history_has_one_remedy() {
+    let mut shop = shop();
+    shop.upgrade(&layout(&[rows(1, "x", "accounts")]));
+    for diverged in [layout(&[]), layout(&[rows(2, "y", "accounts")])] {
+        shop.rejects(&diverged, "history_diverged", "_x");
+        assert!(!checks(&shop, &diverged).contains("shape_not_converted"));
+    }
+}
+
+#[test]
+fn upgrade_names_the_unconverted_tables() {
+    let (mut shop, cents) = (shop(), layout(&[rows(1, "cents", "accounts")]));
+    shop.put("accounts", "a", json!({"amount": 12}));
+    shop.upgrade(&cents);
+    assert!(checks(&shop, &cents).contains("the rows of accounts"));
+    shop.step(Step::Finalize);
+    shop.settle();
+    assert!(!checks(&shop, &cents).contains("the rows of accounts"));
+}
+
 #[test]
 fn only_branches_of_one_table_diverge() {
     let (applied, mut shop) = (rows(2, "x", "accounts"), shop());
@@ -202,6 +236,33 @@ fn colliding_shape_is_rejected() {
     shop.settle();
     shop.upgrade(&twin);
     assert_eq!(shop.rows("accounts")["a"], json!({"x": 0}));
+}
+
+#[test]
+fn collision_with_an_intermediate_shape_is_rejected() {
+    let with_day = |day| layout(&[rows(day, "x", "accounts")]);
+    let twin = (3..).map(with_day).find(|it| it.tables == with_day(1).tables).unwrap();
+    let mut shop = shop();
+    shop.upgrade(&layout(&[rows(1, "x", "accounts"), rows(2, "y", "accounts")]));
+    shop.put("accounts", "a", json!({"x": 1500, "y": 1}));
+    shop.revert();
+    shop.rejects(&twin, "rows_unmoved", "timestamp");
+}
+
+#[test]
+fn renamed_table_must_be_declared() {
+    let mut contract = layout(&[rename(1, "accounts", "users")]).contract;
+    contract.moves.push(table_move(
+        "accounts",
+        "users",
+        Direction::default(),
+        Direction::default(),
+    ));
+    let manifest = Manifest {
+        tables: layout(&[]).tables,
+        ..Run::manifest(2, 1, &[])
+    };
+    assert_eq!(contract.check_history(&manifest).unwrap_err().pointer, "/migrations");
 }
 
 #[test]

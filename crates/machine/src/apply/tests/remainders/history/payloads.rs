@@ -138,15 +138,96 @@ fn application_cannot_forge_a_layout() {
 }
 
 #[test]
-fn reference_to_a_deleted_row_keeps_its_key() {
-    let mut migration = groups(1, "rekey", &[("accounts", "key"), ("posts", "key")]);
-    migration.groups[0].changes_keys = true;
-    let (mut shop, rekeyed) = (shop(), layout(&[migration]));
-    shop.upgrade(&rekeyed);
-    shop.write(json!([["accounts", "new", {"login": "eve"}], ["posts", "p", {"account": "new"}]]));
-    shop.write(json!([["accounts", "new", null]]));
-    shop.revert();
-    assert_eq!(shop.rows("posts"), json!({"p": {"account": "eve"}}));
-    shop.deploy(&rekeyed);
-    assert_eq!(shop.rows("posts"), json!({"p": {"account": "new"}}));
+fn references_to_a_deleted_row_keep_its_key() {
+    for count in [1, crate::limits::STEP_DEPENDENTS_MAX + 1] {
+        let mut migration = groups(1, "rekey", &[("accounts", "key"), ("posts", "key")]);
+        migration.groups[0].changes_keys = true;
+        let (mut shop, rekeyed) = (shop(), layout(&[migration]));
+        let refers_to = |shop: &Shop, account| {
+            assert_eq!(shop.rows("accounts"), json!({}));
+            assert_eq!(shop.rows("posts")["0"], json!({"account": account}));
+        };
+        shop.upgrade(&rekeyed);
+        shop.put("accounts", "new", json!({"login": "eve"}));
+        for key in 0..count {
+            shop.put("posts", &key.to_string(), json!({"account": "new"}));
+        }
+        shop.write(json!([["accounts", "new", null]]));
+        for _ in 0..2 {
+            shop.revert();
+            refers_to(&shop, "eve");
+            shop.upgrade(&rekeyed);
+            refers_to(&shop, "new");
+        }
+        shop.step(Step::Finalize);
+        shop.settle();
+        assert!(!shop.stores_text("eve"));
+    }
+}
+
+#[test]
+fn old_key_is_reserved() {
+    let mut shop = with_account();
+    shop.upgrade(&layout(&[rekey()]));
+    shop.assert_reserved("ada");
+}
+
+#[test]
+fn timer_cannot_request_a_computed_key() {
+    let (mut shop, mut migration) = (shop(), rekey());
+    migration.groups[0].computes_keys = true;
+    shop.write(json!([timer("ada")]));
+    shop.deploy(&layout(&[migration]));
+    assert_eq!(shop.delivered_key(), Value::Null);
+    assert_ne!(shop.rows(crate::FAILED_TIMERS), json!({}));
+}
+
+/// Records the timers and calls of the last trial.
+struct Recorder(Scripted, Scripted, (Schedule, Schedule));
+
+impl Rehearser for Recorder {
+    fn open(&mut self, _: ChangeId, _: Index, _: &BTreeSet<NodeId>, _: &RehearsalPlan) {}
+
+    fn wants(&mut self, _: ChangeId, _: Index, _: Index, _: usize) -> bool {
+        true
+    }
+
+    fn hosts(&mut self) -> (&mut dyn Applications, &mut dyn Applications) {
+        (&mut self.0, &mut self.1)
+    }
+
+    fn tried(&mut self, trial: Trial<'_>) {
+        self.2 = (trial.real.schedule, trial.new.schedule);
+    }
+
+    fn failed(&mut self, _: ChangeId, stop: &Stop) {
+        panic!("{stop:?}");
+    }
+
+    fn end_entry(&mut self) {}
+}
+
+#[test]
+fn rehearsal_compares_in_the_new_layout() {
+    let mut shop = Shop::new(LEVEL_MAX, &[], Rc::new(|_, _, it| Some(it)), Rc::new(|_, it| it));
+    let mut first = calling(layout(&[]));
+    first.allow_breaking = true;
+    shop.deploy(&first);
+    shop.put("accounts", "ada", json!({}));
+    let mut rehearsed = calling(layout(&[rekey()]));
+    rehearsed.rehearse = true;
+    shop.plan(&rehearsed);
+    shop.settle();
+    let (change, ..) = shop.catalog().upcoming_change("notes").unwrap();
+    let (after, nodes) = (Index(0), [NodeId(1)].into());
+    shop.apply(Body::OpenWindow(OpenWindow { change, after, nodes }));
+    let mut recorder = Recorder(shop.code(), shop.code(), Default::default());
+    let call = json!(["/calls", "c", {"endpoint": "bank", "then": "trap", "context": "ada"}]);
+    shop.apply_beside(requests(&[json!([timer("ada"), call])]), Some(&mut recorder));
+    // Both versions write the same text, so only the active version's is an old key.
+    let (old, new) = recorder.2;
+    let has_old_key = |it: &Schedule| {
+        [&it.timers[&b"t"[..]], &it.calls[&b"c"[..]]].map(|it| parse(it.as_ref().unwrap()).to_string().contains("ada"))
+    };
+    assert_eq!([has_old_key(&old), has_old_key(&new)], [[false; 2], [true; 2]]);
 }

@@ -62,6 +62,10 @@ fn computed_key_has_an_old_key() {
     assert!(shop.blockers()[0].to_string().contains("changes keys"));
     shop.step(Step::Abort);
     keyed.groups[0].changes_keys = true;
+    shop.plan(&layout(std::slice::from_ref(&keyed)));
+    assert!(shop.blockers()[0].to_string().contains("computes keys"));
+    shop.step(Step::Abort);
+    keyed.groups[0].computes_keys = true;
     shop.upgrade(&layout(&[keyed]));
     shop.write(json!([
         ["posts", "x", post("b", "x", 2)],
@@ -141,4 +145,58 @@ fn values_follow_a_row_to_another_prefix() {
     shop.write(json!([["posts", "a/x", null], ["posts", "b/x", {"account": "b", "name": "x"}]]));
     shop.revert();
     assert_eq!(shop.rows("posts"), json!({"x": post("b", "x", 7)}));
+}
+
+/// Returns a shop in which a migration has turned the field `role` of the accounts `a` and `b` into a post.
+fn with_roles() -> (Shop, Layout) {
+    let mut migration = groups(1, "roles", &[("accounts", "key")]);
+    migration.groups[0]
+        .step
+        .to
+        .insert("roles".into(), "field:account".parse().unwrap());
+    let (mut shop, split) = (
+        shop(),
+        derived(&["accounts", "posts", "log", "roles"], history(&[migration])),
+    );
+    shop.write(json!([["accounts", "a", {"role": "dev"}], ["accounts", "b", {}]]));
+    shop.upgrade(&split);
+    (shop, split)
+}
+
+fn role(account: &str, role: &str) -> Value {
+    json!({"account": account, "role": role})
+}
+
+#[test]
+fn edit_keeps_the_children_that_it_cannot_see() {
+    let (mut shop, split) = with_roles();
+    shop.write(json!([
+        ["roles", "a/dev", null],
+        ["roles", "1", role("a", "x")],
+        ["roles", "2", role("a", "y")]
+    ]));
+    shop.revert();
+    shop.put("accounts", "a", json!({"role": "x", "other": 1}));
+    shop.put("accounts", "a", json!({"role": "z"}));
+    shop.upgrade(&split);
+    assert_eq!(shop.rows("roles"), json!({"a/z": role("a", "z"), "2": role("a", "y")}));
+}
+
+#[test]
+fn restored_row_yields_its_key() {
+    // The backfill reaches the restored row after the derived one, and then before it.
+    for (derived, restored) in [("a", "b"), ("b", "a")] {
+        let (mut shop, split) = with_roles();
+        let key = format!("{derived}/dev");
+        shop.write(json!([["roles", "a/dev", null]]));
+        shop.put("roles", &key, role(restored, "dev"));
+        shop.revert();
+        shop.put("accounts", derived, json!({"role": "dev"}));
+        shop.upgrade(&split);
+        assert_eq!(
+            shop.rows("roles"),
+            json!({"a/dev": role("a", "dev"), "b/dev": role("b", "dev")})
+        );
+        assert_ne!(shop.retained(Purpose::Displaced), [""; 0]);
+    }
 }

@@ -16,6 +16,25 @@ fn release_continues_an_open_rename() {
 }
 
 #[test]
+fn release_above_a_rename_checks_no_rows() {
+    let mut renamed = derived(&["users", "posts", "log"], history(&[rename(1, "accounts", "users")]));
+    let schema = || crate::RowSchema::new(r#"{"type":"object"}"#.into());
+    let (mut shop, mut first) = (shop(), layout(&[]));
+    first.contract.row_schemas.insert("accounts".into(), schema());
+    renamed.contract.row_schemas.insert("users".into(), schema());
+    shop.put("accounts", "a", json!({}));
+    shop.deploy(&first);
+    shop.upgrade(&renamed);
+    assert_eq!(shop.catalog().renames_of("notes").len(), 1);
+    let Decision::Planned(change) = shop.try_plan(&renamed) else {
+        panic!("not planned")
+    };
+    shop.run.ready(1, change);
+    shop.run.ready(2, change);
+    assert_eq!(shop.run.step(change, Step::Switch), "done");
+}
+
+#[test]
 fn conversion_of_timers_is_a_migration() {
     let timers = DataMigration {
         timers: ["put".to_owned()].into(),

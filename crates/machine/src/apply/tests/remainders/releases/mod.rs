@@ -151,7 +151,7 @@ impl Shop {
         );
     }
 
-    fn dry_run(&self, layout: &Layout) -> crate::change::Preview {
+    pub(super) fn dry_run(&self, layout: &Layout) -> crate::change::Preview {
         let mut plan = PlanApplication {
             manifest: Run::manifest(self.version + 1, 1, &[]),
             code: Code::Native,

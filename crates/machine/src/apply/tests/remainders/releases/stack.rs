@@ -265,3 +265,28 @@ fn faulty_move_program_of_a_release_is_reverted() {
     shop.revert_to(1);
     assert_eq!(shop.rows("t")["a"], json!({"old": 5}));
 }
+
+#[test]
+fn open_releases_displace_no_ended_change() {
+    for (level, exempt) in [(Level(4), 0), (LEVEL_MAX, 1)] {
+        let mut shop = shop_at(level);
+        let ended = shop.catalog().changes[&shop.change].clone();
+        let earlier =
+            (0..crate::limits::CHANGES_RETAINED_MAX).map(|it| (ChangeId((1 << 32) + it as u64), ended.clone()));
+        shop.release(&old());
+        shop.run.machine.catalog_mut().changes.extend(earlier);
+        shop.run.control(Body::PlanApplication(PlanApplication {
+            manifest: Manifest {
+                application: "other".into(),
+                streams: Vec::new(),
+                ..Run::manifest(1, 1, &[])
+            },
+            code: Code::Native,
+            finalize: true,
+        }));
+        assert_eq!(
+            shop.catalog().changes.len(),
+            crate::limits::CHANGES_RETAINED_MAX + exempt
+        );
+    }
+}
