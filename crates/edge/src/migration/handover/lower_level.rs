@@ -63,6 +63,7 @@ async fn loss(api: &Api, to: ClusterId, addresses: &[String]) -> Result<Option<S
             Feature::Acls,
             has_acls.then(|| "the Kafka ACLs. Replace them with roles".to_owned()),
         ),
+        (Feature::MigrationHistory, recorded_layouts(api).await?),
     ];
     if losses.iter().all(|(_, lost)| lost.is_none()) {
         return Ok(None);
@@ -103,6 +104,25 @@ fn calls(api: &Api) -> Option<String> {
     Some(format!(
         "the calls of {name}. Wait for them or cancel them (seachange call list {name})"
     ))
+}
+
+/// Describes the timers or calls that can record their layout. A lower level would not convert them, or not parse them.
+async fn recorded_layouts(api: &Api) -> Result<Option<String>, SubmitError> {
+    let (catalog, calls) = (api.cluster.catalog(), api.cluster.call_overview().state);
+    for (name, contracts) in catalog
+        .contracts
+        .iter()
+        .filter(|(name, _)| catalog.active_version(name).is_some())
+    {
+        if contracts.values().any(|it| it.history.converts_timers_or_calls())
+            && (calls.routes.keys().any(|it| it.application == *name) || has_rows(api, name, TIMERS).await?)
+        {
+            return Ok(Some(format!(
+                "the layouts of the timers and calls of {name}, which a migration converts. Wait for them or cancel them"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Describes a role that release 0.2.0 cannot decode. That release would discard all roles and tokens.
