@@ -18,7 +18,8 @@ pub fn plan(seed: u64) -> Script {
     let mut plan = Plan::new(rng, nodes + second_nodes, length);
     let share = [250, 500, 750][plan.rng.index(3)];
     let mut enabled = Operation::ALL.to_vec();
-    enabled.retain(|operation| *operation != Operation::Release && plan.rng.per_mille(share));
+    enabled
+        .retain(|operation| !matches!(operation, Operation::Release | Operation::Hotfix) && plan.rng.per_mille(share));
     plan.draw_operations(&enabled);
     if plan.rng.per_mille(800) {
         plan.draw_cutovers(&enabled);

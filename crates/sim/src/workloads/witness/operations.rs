@@ -43,6 +43,8 @@ operations! {
     Upgrade "upgrade";
     /// Deploys releases without a migration to one cluster or both.
     Release "release";
+    /// Deploys such releases while a backfill is paused, and then a version that takes the backfill over.
+    Hotfix "hotfix";
     /// Reverts or aborts an open upgrade.
     Revert "revert";
     /// Finalizes an open upgrade.
@@ -118,6 +120,7 @@ impl Witness<'_> {
         match operation {
             Operation::Upgrade => self.upgrade(serving).await,
             Operation::Release => self.release(serving).await,
+            Operation::Hotfix => self.hotfix(serving).await,
             Operation::Revert => self.revert(either, is_final).await,
             Operation::Finalize => self.finalize(either).await,
             Operation::Trim => self.trim(serving).await,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use client::wire::{ChangeRecord, Code, RehearsalRequest, ServedBy, Stage};
+use client::wire::{ChangeRecord, Code, ConversionRequest, RehearsalRequest, ServedBy, Stage};
 use machine::Feature;
 use server::operator::package::{Package, PackagedCode, PlanOptions};
 
@@ -76,6 +76,34 @@ impl Witness<'_> {
             self.context.pause().await;
         }
         Ok(())
+    }
+
+    pub(super) async fn hotfix(&self, side: Side) -> anyhow::Result<()> {
+        let admin = &self.clusters.sides[side];
+        let set_paused = async |is_paused| {
+            let request = ConversionRequest {
+                paused: Some(is_paused),
+                rows_per_second: None,
+            };
+            admin.control_conversion(APPLICATION, &request).await
+        };
+        let active = self.releases(side).await?.0;
+        let (hotfix, migration) = (active + 1, (active / RELEASES + 1) * RELEASES);
+        anyhow::ensure!(
+            hotfix < migration && migration <= VERSION_MAX * RELEASES,
+            "no versions are left"
+        );
+        let deploy = async {
+            for release in [migration, hotfix, migration + 1] {
+                self.plan(side, release, &PlanOptions::default()).await?;
+                set_paused(true).await?;
+                self.context.environment.sleep(Duration::from_secs(1)).await;
+            }
+            Ok(())
+        };
+        let deployed = deploy.await;
+        set_paused(false).await?;
+        deployed
     }
 
     pub(super) async fn upgrade(&self, serving: Side) -> anyhow::Result<()> {
