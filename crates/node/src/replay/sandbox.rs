@@ -237,13 +237,12 @@ impl Sandbox {
         let is_removal =
             |kind: &BlockerKind| matches!(kind, BlockerKind::Step { pending } if pending.status.failed == 0);
         if let Some(blocker) = blockers.iter().find(|it| !is_removal(&it.kind)) {
-            let text = machine::translate(&blocker.kind.to_string()).to_string();
-            // The remedies apply only to a cluster.
-            let problem = text
-                .rsplit_once(": update or delete")
-                .map_or(&*text, |(problem, _)| problem);
-            let panic = self.converter.panic.take().filter(|it| !problem.contains(it));
-            return Err(panic.map_or(problem.to_owned(), |it| format!("{problem}. The last error: {it}")));
+            // The alternate form omits the remedies, which apply only to a cluster.
+            let problem = machine::translate(&format!("{:#}", blocker.kind)).to_string();
+            return Err(match self.converter.panic.take() {
+                Some(panic) => format!("{problem}. The last error: {panic}"),
+                None => problem,
+            });
         }
         // Removals and popular rows need separate approvals.
         let counts: [fn(&machine::StepStatus) -> u64; 2] = [|it| it.removing, |it| it.popular];

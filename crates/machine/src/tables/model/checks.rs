@@ -113,10 +113,18 @@ impl fmt::Display for PendingCheck {
             };
             write!(formatter, " ({partial}{})", named.join("; "))?;
         }
-        write!(
-            formatter,
-            ": update or delete the {rows}, abort the change, or accept unreadable rows with \
+        let remedy = format!(
+            "update or delete the {rows}, abort the change, or accept unreadable rows with \
              `seachange change approve {change}`"
-        )
+        );
+        write_remedy(formatter, &remedy)
     }
+}
+
+/// Appends an operator's remedy for rows that block a change. The alternate form of a blocker omits it.
+pub(super) fn write_remedy(formatter: &mut fmt::Formatter<'_>, remedy: &str) -> fmt::Result {
+    if formatter.alternate() {
+        return Ok(());
+    }
+    write!(formatter, ": {remedy}")
 }

@@ -305,14 +305,14 @@ impl fmt::Display for PendingIndex {
             "{unique}index {index} of table {table}: {}",
             kinds.join(", and ")
         )?;
-        match &self.first {
-            Some(first) => write!(
-                formatter,
-                " ({}): update or delete those rows, or abort the change",
-                first.message()
-            ),
-            None if self.is_redacted => formatter.write_str(": update or delete those rows, or abort the change"),
-            None => formatter.write_str(": abort the change, and plan it again to identify the rows"),
+        if let Some(first) = &self.first {
+            write!(formatter, " ({})", first.message())?;
         }
+        let remedy = if self.first.is_some() || self.is_redacted {
+            "update or delete those rows, or abort the change"
+        } else {
+            "abort the change, and plan it again to identify the rows"
+        };
+        super::checks::write_remedy(formatter, remedy)
     }
 }

@@ -324,10 +324,8 @@ impl fmt::Display for PendingStep {
         };
         if status.failed > 0 {
             let groups = groups(status.failed);
-            write!(
-                formatter,
-                "{name} cannot convert {groups}{sample}: update or delete those rows, or abort the change"
-            )
+            write!(formatter, "{name} cannot convert {groups}{sample}")?;
+            super::checks::write_remedy(formatter, "update or delete those rows, or abort the change")
         } else if status.removing > 0 {
             let groups = groups(status.removing);
             write!(
