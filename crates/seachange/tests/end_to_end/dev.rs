@@ -62,4 +62,5 @@ async fn new_migration_waits_for_a_restart() {
     assert_eq!(line.json(&["app", "show", "ledger"])["in_force"], 1);
     assert_mentions(&line.ok(&["app", "dev", path, "--once"]), &["as version 2"]);
     assert_mentions(&line.ok(&["app", "show", "ledger"]), &["20270105120000_draft"]);
+    assert!(!line.ok(&["app", "convert", "ledger"]).contains("shape"));
 }

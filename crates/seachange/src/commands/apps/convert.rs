@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Admin;
-use client::wire::{ApplicationInfo, ConversionRecord, ConversionRequest, IndexRecord, MoveRecord, RowsParameters};
+use client::wire::{
+    ApplicationInfo, ConversionRecord, ConversionRequest, IndexRecord, InternalCommands, MoveRecord, RowsParameters,
+};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
@@ -56,8 +58,10 @@ impl ConvertArguments {
         for index in app.indexes.iter().filter(|index| index.done_ms.is_none()) {
             output::line(describe_index_build(index))?;
         }
-        let migration = open_migration(&admin, &app).await;
-        let mut pending = pending_conversions(&app, migration);
+        // Released nodes lack the route, or the revert targets and the histories.
+        let declared = admin.internal_commands(&app.name).await.unwrap_or_default();
+        let migration = open_migration(&app, &declared);
+        let mut pending = pending_conversions(&app, &declared, migration);
         if let Some(change) = app.change {
             // The blockers are optional here, so ignore a caller who may not see them.
             let blockers = admin.change(change).await.map(|it| it.blockers).unwrap_or_default();
@@ -80,7 +84,8 @@ impl ConvertArguments {
                     None => "in progress".to_owned(),
                 },
             };
-            output::line(describe(&app, conversion, &state))?;
+            let layout = describe_layout(&app, &declared, &conversion.table, conversion.to);
+            output::line(describe(conversion, &layout, &state))?;
         }
         pending.iter().try_for_each(output::line)
     }
@@ -128,10 +133,8 @@ fn prefix_before_digits(key: &str) -> Option<&str> {
 }
 
 /// Returns the revertible change that pauses the conversions. On a node of an earlier release, every such change does.
-async fn open_migration(admin: &Admin, app: &ApplicationInfo) -> Option<u64> {
-    let newest = app.reversible?;
-    let declared = admin.internal_commands(&app.name).await;
-    let targets = declared.map(|it| it.revert_targets).unwrap_or_default();
+fn open_migration(app: &ApplicationInfo, declared: &InternalCommands) -> Option<u64> {
+    let (newest, targets) = (app.reversible?, &declared.revert_targets);
     if targets.is_empty() {
         return Some(newest);
     }
@@ -140,7 +143,7 @@ async fn open_migration(admin: &Admin, app: &ApplicationInfo) -> Option<u64> {
 
 /// Describes the tables whose conversion to the active version's shape has not started, because the upgrade can still
 /// be reverted.
-fn pending_conversions(app: &ApplicationInfo, migration: Option<u64>) -> Vec<String> {
+fn pending_conversions(app: &ApplicationInfo, declared: &InternalCommands, migration: Option<u64>) -> Vec<String> {
     let manifest = |number: u32| {
         let mut versions = app.versions.iter().map(|version| &version.manifest);
         versions.find(|manifest| manifest.version == number)
@@ -165,7 +168,7 @@ fn pending_conversions(app: &ApplicationInfo, migration: Option<u64>) -> Vec<Str
                 "{}: will be converted to {} once change {change} is finalized (seachange change finalize \
                      {change}); until then, each row is converted when it is read",
                 table.name,
-                describe_layout(app, &table.name, table.shape)
+                describe_layout(app, declared, &table.name, table.shape)
             )
         })
         .collect()
@@ -265,19 +268,19 @@ fn describe_index_build(index: &IndexRecord) -> String {
     )
 }
 
-/// Names a shape by the first version that has it, because the author of a migration never sees shapes.
-fn describe_layout(app: &ApplicationInfo, table: &str, shape: u16) -> String {
+/// Names a derived shape by the first version that has it, because the author of a migration never sees shapes.
+fn describe_layout(app: &ApplicationInfo, declared: &InternalCommands, table: &str, shape: u16) -> String {
     let mut manifests = app.versions.iter().map(|it| &it.manifest);
     let first = manifests.find(|it| it.tables.iter().any(|it| it.name == table && it.shape == shape));
-    first.map_or(format!("shape {shape}"), |it| {
+    let derived = first.filter(|it| declared.migrations.contains_key(&it.version));
+    derived.map_or(format!("shape {shape}"), |it| {
         format!("the layout of version {}", it.version)
     })
 }
 
-fn describe(app: &ApplicationInfo, conversion: &ConversionRecord, state: &str) -> String {
+fn describe(conversion: &ConversionRecord, layout: &str, state: &str) -> String {
     let ConversionRecord {
         table,
-        to,
         looked,
         converted,
         failed,
@@ -286,9 +289,8 @@ fn describe(app: &ApplicationInfo, conversion: &ConversionRecord, state: &str) -
     let already = looked.saturating_sub(*converted).saturating_sub(*failed);
     let [looked, converted, already, failed] = [*looked, *converted, already, *failed].map(output::grouped);
     let mut text = format!(
-        "{table}: to {}, {state}; {looked} rows checked: {converted} converted, {already} already had \
+        "{table}: to {layout}, {state}; {looked} rows checked: {converted} converted, {already} already had \
              that layout, {failed} failed; at most {} per second",
-        describe_layout(app, table, *to),
         output::grouped(conversion.rows_per_second)
     );
     for sample in &conversion.samples {
