@@ -40,6 +40,7 @@ async function cycle(app: Deployment): Promise<void> {
   await app.expect(after, "upgraded", rows, upgraded);
   await app.write(newWrites);
   await app.expect(after, "written", rows, upgraded, newWrites);
+  assert.equal(/removed/.test(await app.revertWarnings()), app.kind.needsApproval === true);
   await app.run("change", "revert", app.name);
   await app.expect(before, "reverted", rows, reverted);
   await app.write(oldWrites);
@@ -109,6 +110,7 @@ describe("migration history", { concurrency: 4 }, () => {
 
     await app.write({ "inbox timer/1": null });
     const sentByNew = await request(app.resolve("<ada>"));
+    assert.match(await app.revertWarnings(), /calls of command/);
     await app.run("change", "revert", app.name);
     sentByNew.end();
     assert.equal(await app.received("timer/1"), "1");

@@ -93,14 +93,12 @@ pub(super) fn reverted_migration(catalog: &Catalog, id: ChangeId) -> ChangeId {
 
 /// Returns a warning if the revert restores rows that a migration has removed, such as duplicates.
 fn removal_warning(catalog: &Catalog, name: &str, running: &RunningSteps) -> Option<String> {
-    let steps = running.steps.iter();
-    let migrations = steps.filter(|it| !catalog.history_of(name, it.bound.version).is_empty());
-    let count: u64 = migrations.map(|it| it.status.removing).sum();
-    (count > 0).then(|| {
-        format!(
-            "the revert restores the rows that the migration has removed (groups: {count}). The next upgrade decides again \
-             which rows to remove, so later writes can make it keep them, or remove others"
-        )
+    let mut steps = running.steps.iter();
+    let is_migration = steps.any(|it| !catalog.history_of(name, it.bound.version).is_empty());
+    (is_migration && running.approved).then(|| {
+        "the revert restores the rows that the migration has removed. The next upgrade decides again which rows to remove, \
+         so later writes can make it keep them, or remove others"
+            .to_owned()
     })
 }
 

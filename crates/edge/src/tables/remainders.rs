@@ -211,8 +211,8 @@ pub(crate) async fn check_rewritten(
     let count: u64 = displaced.map(|it| it.totals.records).sum();
     if count > 0 && catalog.stores(application).iter().any(is_reverted) {
         let what = format!(
-            "values that later writes have displaced, and that no upgrade restores: {count} (seachange app remainders \
-             {application})"
+            "values that later writes have displaced, and that no upgrade restores: {count} so far (seachange app \
+             remainders {application} TABLE)"
         );
         checks.push(PlanCheck::new("rewritten_rows", Verdict::Met, what));
     }

@@ -99,6 +99,11 @@ export class Deployment {
     await this.run("change", "approve", this.name);
   }
 
+  async revertWarnings(): Promise<string> {
+    const preview = await this.run("change", "revert", this.name, "--dry-run", "--json");
+    return (JSON.parse(preview) as { warnings: string[] }).warnings.join("\n");
+  }
+
   async send(command: string, payload: Json): Promise<void> {
     const outcome = await this.#cluster.request(`/v1/apps/${this.name}/commands/${command}`, stringifyJson(payload));
     assert.equal(JSON.parse(outcome).outcome, "applied", outcome);
