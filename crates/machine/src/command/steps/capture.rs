@@ -67,15 +67,18 @@ impl<'a> Steps<'_, 'a> {
             Some(id) => outcome(self.convert_group(run, Layout::Old, id, old, &mut lookups))?.ok(),
             None => None,
         };
+        // The other claims on a row are outdated if its aggregates have changed, so they do not contest it.
+        let aggregates = lookups.aggregates();
         for (name, value) in derived
             .iter()
             .flatten()
             .filter(|(name, _)| run.spec().is_shared(Layout::New, &name.0))
         {
             if step_changes::step_value(self.buffer, self.expiry, self.remainders, run, Layout::New, name)?.is_some()
-                && !self.is_contested(run, name, value)?
+                && !(aggregates.is_empty() && self.is_contested(run, name, value)?)
             {
                 self.count_claim(run, name, Some(value))?;
+                self.set_shared_aggregates(run, (name, value), &aggregates)?;
                 link.claims.insert(name.clone());
                 // A deletion of the shared row must reach this remainder, even if `down` does not read that row.
                 link.watches

@@ -8,7 +8,7 @@ use super::lookups::Lookups;
 use super::{StepError, Steps, outcome};
 use crate::command::step_changes::{self, Changes, Run};
 use crate::tables::model::steps::ledger::{GroupKey, Link, Problem, watch};
-use crate::tables::model::steps::messages::{check_size, group_of, nearly_full};
+use crate::tables::model::steps::messages::{check_size, group_of, nearly_full, uncomputed_key};
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::steps::{Name, Rows, Value, describe_row};
@@ -23,6 +23,9 @@ struct Derived {
     new_id: Option<Bytes>,
     /// The number of lookups of `up`.
     lookups: usize,
+    aggregates: BTreeSet<Name>,
+    /// See [`Run::row_with_other_key`].
+    row_with_other_key: Option<Name>,
 }
 
 /// Returns the text of a group's id. The id of a row without its grouping field is its table and key.
@@ -79,6 +82,7 @@ impl<'a> Steps<'_, 'a> {
         }
         for (name, value) in &derived.shared {
             if self.count_claim(run, name, Some(value))? == 1 {
+                self.set_shared_aggregates(run, (name, value), &derived.aggregates)?;
                 self.derive_shared(run, name, Some(value), derived.old.keys().next())?;
             }
         }
@@ -132,6 +136,7 @@ impl<'a> Steps<'_, 'a> {
             // The step of a collection has groups of one document, and no approval.
             Ok(None) if run.spec().action.is_some() || !self.tables.catalog.has(Feature::GroupLimitErrors) => None,
             Ok(None) => nearly_full([&derived.old, &derived.new], derived.lookups.max(lookups.results.len()))
+                .or_else(|| derived.row_with_other_key.as_ref().map(uncomputed_key))
                 .map(|reason| (Problem::PopularRow, reason)),
         })
     }
@@ -203,14 +208,16 @@ impl<'a> Steps<'_, 'a> {
             converted => converted?,
         };
         self.check_declared_keys(run, &old, &converted)?;
-        let (mut displaced, lookups) = (Vec::new(), lookups.results.len());
+        let (mut displaced, aggregates, lookups) = (Vec::new(), lookups.aggregates(), lookups.results.len());
         let mut new = remainder.apply(&converted, &mut displaced);
         displaced.extend(self.remove_violations(run, id, remainder, &converted, &mut new)?);
         self.displace_from_group(run, Layout::Old, old.keys().next(), displaced)?;
         Ok(Derived {
+            row_with_other_key: run.row_with_other_key(&converted, &new),
             old,
             new,
             lookups,
+            aggregates,
             ..Derived::default()
         })
     }

@@ -9,8 +9,26 @@ use crate::tables::model::steps::ledger::{GroupKey, Kind, watch};
 use crate::tables::model::steps::messages::{undeclared_computed_key, undeclared_key_change};
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
-use crate::tables::model::steps::{Rows, Value};
+use crate::tables::model::steps::{Name, Rows, Value};
 use crate::{Feature, Grouping, Misuse, Shape, limits};
+
+impl Run<'_> {
+    /// Returns whether a table's rows are grouped by their keys in both layouts.
+    fn is_keyed(self, table: &str) -> bool {
+        [&self.spec().from, &self.spec().to]
+            .iter()
+            .all(|it| it.get(table) == Some(&Grouping::Key))
+    }
+
+    /// Returns a restored row whose key is not the one that `up` has computed. A reference to it would get the computed key.
+    pub(super) fn row_with_other_key(self, converted: &Rows, restored: &Rows) -> Option<Name> {
+        self.conversion.filter(|it| it.computes_keys)?;
+        let mut names = restored.keys().filter(|name| self.is_keyed(&name.0));
+        names
+            .find(|name| converted.keys().any(|it| it.0 == name.0 && it.1 != name.1))
+            .cloned()
+    }
+}
 
 impl<'a> Steps<'_, 'a> {
     /// Checks that `up` has treated the keys of `old` as its migration declares. Other functions rely on that declaration.
@@ -18,9 +36,7 @@ impl<'a> Steps<'_, 'a> {
         let Some(conversion) = run.conversion.filter(|it| !it.computes_keys) else {
             return Ok(());
         };
-        let layouts = [&run.spec().from, &run.spec().to];
-        let is_keyed = |table: &String| layouts.iter().all(|it| it.get(table) == Some(&Grouping::Key));
-        for (table, key) in old.keys().filter(|(table, _)| is_keyed(table)) {
+        for (table, key) in old.keys().filter(|(table, _)| run.is_keyed(table)) {
             let (expected, problem): (_, fn(&str) -> String) = if conversion.changes_keys {
                 (
                     self.new_key(run, &mut Lookups::default(), table, key)?,

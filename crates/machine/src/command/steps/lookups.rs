@@ -50,6 +50,14 @@ impl<'l> Lookups<'l> {
         }
     }
 
+    pub fn aggregates(&self) -> BTreeSet<Name> {
+        self.results
+            .keys()
+            .filter(|name| StepRemainder::is_aggregate(name))
+            .cloned()
+            .collect()
+    }
+
     /// Returns the results that came from an application's table.
     pub fn rows(&self) -> impl Iterator<Item = (&Name, &Option<Bytes>)> {
         self.results.iter().filter(|((table, _), _)| !table.starts_with('/'))

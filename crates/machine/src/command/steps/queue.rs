@@ -88,7 +88,10 @@ impl<'a> Steps<'_, 'a> {
         if group.id_in(Layout::New).is_some() {
             return self.convert_forward(run, &group);
         }
-        let rows = step_changes::step_remainder(self.buffer, run, key)?
+        // A shared row with pins returns with its first claim.
+        let retained = step_changes::step_remainder(self.buffer, run, key)?;
+        let rows = retained
+            .filter(|it| it.pins.is_empty() || it.replaces.is_none())
             .unwrap_or_default()
             .rows();
         rows.iter()

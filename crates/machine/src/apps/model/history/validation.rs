@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DataMigration, MigrationHistory, Sequences};
+use super::{DataMigration, GroupConversion, MigrationHistory, Sequences};
 use crate::manifest::Error;
 use crate::tables::model::steps::spec::invalid_name;
 use crate::{Contract, Grouping, Manifest, Shape, TableMove, limits};
@@ -70,9 +70,11 @@ impl DataMigration {
 
     fn repeated_table(&self) -> Option<&String> {
         let (mut owned, mut shared) = (BTreeSet::from_iter(&self.rows), BTreeSet::new());
-        for step in self.groups.iter().map(|it| &it.step) {
+        for GroupConversion { step, aggregates, .. } in &self.groups {
             for table in BTreeSet::from_iter(step.from.keys().chain(step.to.keys())) {
-                if step.to.get(table) == Some(&Grouping::Shared) && !step.from.contains_key(table) {
+                // The remainder of a shared row can pin the aggregates of only one conversion.
+                let is_shared = step.to.get(table) == Some(&Grouping::Shared) && aggregates.is_empty();
+                if is_shared && !step.from.contains_key(table) {
                     shared.insert(table);
                 } else if !owned.insert(table) {
                     return Some(table);

@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     Total = 12,
     /// A candidate for the result of an ordered aggregate, by its position, bucket, rank and the row's key.
     Ranked = 13,
+    /// The aggregates that a group has looked up to produce a shared row, by table id and key.
+    SharedAggregates = 14,
 }
 
 pub(crate) const QUEUED_GROUP: u8 = 0;

@@ -150,7 +150,8 @@ pub(crate) fn undeclared_key_change(table: &str) -> String {
 
 pub(crate) fn undeclared_computed_key(table: &str) -> String {
     format!(
-        "it gives a row of table {table} another key than the generated one, but does not declare that it computes keys"
+        "it gives a row of table {table} another key than the generated one, but does not declare that it computes keys \
+         (computes_keys, or changesKeys: \"computed\")"
     )
 }
 
@@ -158,6 +159,12 @@ pub(crate) fn unknown_computed_key(table: &str) -> String {
     format!(
         "it requests a generated key of table {table}, whose keys the migration computes. Compute it in the same way"
     )
+}
+
+pub(crate) const UNCOMPUTED_KEY: &str = "`up` computes another key for";
+
+pub(crate) fn uncomputed_key(name: &Name) -> String {
+    format!("{UNCOMPUTED_KEY} {}", describe_row(name))
 }
 
 pub(crate) const OVERSIZED_RESULT: &str = "bytes is too large";

@@ -174,7 +174,8 @@ pub struct StepStatus {
     /// The number of groups from which the step removes rows.
     pub removing: u64,
     /// The number of new rows that more than [`limits::STEP_DEPENDENTS_MAX`] groups look up, and of groups that are close to
-    /// a limit. In both cases, commands can fail until the change is finalized.
+    /// a limit. In both cases, commands can fail until the change is finalized. It also counts restored rows whose keys differ
+    /// from the computed ones, which share that approval.
     pub popular: u64,
     /// The number of queued tasks, each of which converts one or more groups again.
     pub queued: u64,
@@ -331,6 +332,13 @@ impl fmt::Display for PendingStep {
             write!(
                 formatter,
                 "{name} removes rows from {groups}{sample}: update those rows, accept their removal (seachange change \
+                 approve {change}), or abort the change"
+            )
+        } else if let Some(sample) = status.samples.iter().find(|it| it.contains(messages::UNCOMPUTED_KEY)) {
+            write!(
+                formatter,
+                "{name} restores keys that the reverted version chose ({sample}), but references that were written to those \
+                 rows since the revert get the computed keys: correct such references after the switch (seachange change \
                  approve {change}), or abort the change"
             )
         } else if status.popular > 0 && sample.contains(messages::NEARLY_FULL) {

@@ -87,6 +87,11 @@ pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Contex
                     .collect::<Option<Value>>()?;
                 Some(row(table, key, with(it, "totals", totals)))
             }
+            "summary/up" => {
+                let count = aggregate("count", json!([it["account"]]))?;
+                let summary = row("summaries", text(&it["account"]), json!({"posts": count}));
+                return Some(json!([row(table, key, it.clone()), summary]));
+            }
             "counter/down" => Some(row(table, key, with(it, "totals", Value::Null))),
             "counter.2/up" | "regroup/up" => {
                 Some(row(table, key, with(&with(it, "old", Value::Null), "new", 0.into())))
@@ -100,7 +105,7 @@ pub(in super::super) fn run(query: &str, input: &Value, context: &mut dyn Contex
                 let first = get("/aggregate/first", &json!([email]).to_string())?;
                 Some(row(table, key, with(it, "account", first)))
             }
-            "merge/down" | "merge.2/down" => Some(row(table, key, it.clone())),
+            "merge/down" | "merge.2/down" | "summary/down" => Some(row(table, key, it.clone())),
             "rekey/up" => Some(row(
                 table,
                 text(&get("/new-key/accounts", key)?),

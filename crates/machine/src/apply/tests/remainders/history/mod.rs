@@ -7,6 +7,7 @@ mod property;
 mod regrouping;
 mod released;
 mod releases;
+mod summaries;
 
 use super::*;
 use crate::{Aggregate, AggregateFunction, DataMigration, GroupConversion, MigrationHistory, TableStep};

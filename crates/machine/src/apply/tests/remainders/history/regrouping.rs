@@ -79,6 +79,26 @@ fn computed_key_has_an_old_key() {
 }
 
 #[test]
+fn uncomputed_key_needs_approval() {
+    for (key, blockers) in [("x", 0), ("chosen", 1)] {
+        let (mut shop, mut keyed) = (shop(), groups(1, "keyed", &[("posts", "key")]));
+        (keyed.groups[0].changes_keys, keyed.groups[0].computes_keys) = (true, true);
+        let keyed = layout(&[keyed]);
+        shop.upgrade(&keyed);
+        shop.put("posts", key, post("a", "x", 1));
+        shop.revert();
+        shop.plan(&keyed);
+        assert_eq!(shop.blockers().len(), blockers);
+        for blocker in shop.blockers() {
+            assert!(blocker.to_string().contains("references"), "{blocker}");
+            shop.step(Step::Approve);
+        }
+        shop.step(Step::Switch);
+        assert_eq!(shop.rows("posts"), json!({key: post("a", "x", 1)}));
+    }
+}
+
+#[test]
 fn recreated_row_inherits_nothing() {
     let mut shop = shop();
     shop.put("posts", "p", post("a", "x", 7));
