@@ -195,7 +195,8 @@ fn report_failure<T>(versions: &Versions, test: Test<'_>, writes: &[Write], fail
     let remedy = if writes.is_empty() {
         ""
     } else {
-        "Correct the conversion. If the application never writes such a row, narrow its schema."
+        "Correct the conversion. If the application never writes such a row, narrow the schema of the version that \
+         writes it, or test with real rows (--rows)."
     };
     Err(
         CliError::failed(format!("{stage} failed: {}", shortened(&reason)), remedy)
