@@ -24,7 +24,7 @@ before(async () => {
   const url = `http://127.0.0.1:${(mail.address() as AddressInfo).port}`;
   writeFileSync(
     endpoints,
-    `[mail]\nurl = "${url}"\napplications = ${JSON.stringify(["pending", "dangling", ...Object.keys(KINDS)])}\n`,
+    `[mail]\nurl = "${url}"\napplications = ${JSON.stringify(["pending", "dangling", "popular", ...Object.keys(KINDS)])}\n`,
   );
   await cluster.start(1, "--endpoints-file", endpoints);
 });

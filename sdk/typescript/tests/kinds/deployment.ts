@@ -89,10 +89,14 @@ export class Deployment {
     }
   }
 
+  async #latestChange(): Promise<Change | undefined> {
+    const { changes } = JSON.parse(await this.#cluster.request("/v1/changes")) as { changes: Change[] };
+    return changes.findLast(({ application }) => application === this.name);
+  }
+
   async #approve(): Promise<void> {
     await until(`${this.name} to wait for approval`, async () => {
-      const { changes } = JSON.parse(await this.#cluster.request("/v1/changes")) as { changes: Change[] };
-      const change = changes.findLast(({ application }) => application === this.name);
+      const change = await this.#latestChange();
       assert.notEqual(change?.stage, "switched", "the upgrade did not wait for approval");
       return /approv/.test(JSON.stringify(change?.blockers));
     });
@@ -100,7 +104,7 @@ export class Deployment {
   }
 
   async revertWarnings(): Promise<string> {
-    const preview = await this.run("change", "revert", this.name, "--dry-run", "--json");
+    const preview = await this.#cluster.request(`/v1/changes/${(await this.#latestChange())?.id}/revert/dry-run`, "");
     return (JSON.parse(preview) as { warnings: string[] }).warnings.join("\n");
   }
 
