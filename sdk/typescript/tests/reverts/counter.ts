@@ -40,6 +40,15 @@ async function compareWrites(subject: Subject, { rounds, seconds }: Load, figure
   }
 }
 
+/** Prints the time of the revert and the next write, which would wait for any work that depends on the rows. */
+async function measureRevert(subject: Subject): Promise<void> {
+  const [{ id }, start] = [await subject.openChange(), performance.now()];
+  const reverted = await subject.json<object>(`/v1/changes/${id}/revert`, {});
+  assert("index" in reverted, JSON.stringify(reverted));
+  await subject.send(toggles("many", 1)[0] ?? assert.fail());
+  console.log(`The revert and the next write took ${(performance.now() - start).toFixed(1)} ms.`);
+}
+
 export async function counter(binary: Binary, load: Load, posts: number): Promise<void> {
   const [figures, siblings] = [new Figures(), Math.ceil(posts / MANY_POSTS_DIVISOR)];
   const installation = { workload: forum(posts), first: (packages: Packages) => packages.typescript("uncounted") };
@@ -54,7 +63,7 @@ export async function counter(binary: Binary, load: Load, posts: number): Promis
     );
     assert.match(await subject.send(toggles("many", 2)[0] ?? assert.fail()), RegExp(`"posts":${siblings}\\b`));
     await compareWrites(subject, load, figures, "after the switch");
-    await subject.openChange();
+    await measureRevert(subject);
   });
   figures.print("Counter cache", [`${siblings} siblings`, `${FEW_POSTS} siblings`]);
 }
