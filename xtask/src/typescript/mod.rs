@@ -68,7 +68,6 @@ fn test(root: &Path, is_selected: fn(&str) -> bool) -> anyhow::Result<()> {
     with_node_tools(root, "typescript", || {
         let mut tests = tsx(root, SDK);
         let files = repository::files(&root.join(SDK))?.into_iter();
-        // In Node.js 20, the timeout covers a whole file.
         tests.args(["--test", "--test-reporter=spec", "--test-timeout=600000"]);
         tests.args(files.filter(|file| file.ends_with(".test.ts") && is_selected(file)));
         run_checked(&mut tests, "the tests of the TypeScript SDK")

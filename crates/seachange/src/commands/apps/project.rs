@@ -10,7 +10,7 @@ use crate::cli::exit::CliError;
 pub enum Language {
     /// Requires a Rust toolchain with the target wasm32-unknown-unknown
     Rust,
-    /// Requires Node.js 20.6 or later
+    /// Requires Node.js 26 or later
     Typescript,
 }
 

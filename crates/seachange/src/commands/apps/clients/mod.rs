@@ -58,7 +58,7 @@ pub struct Arguments {
 pub enum Language {
     /// Python 3.8 or later (3.11 with --library), with no dependencies
     Python,
-    /// TypeScript for browsers and Node.js 18 or later (20 with --library), with no dependencies
+    /// TypeScript for browsers and Node.js 26 or later, with no dependencies
     Typescript,
     /// Rust, using the seachange-client crate
     Rust,
