@@ -59,7 +59,7 @@ fn released_executable(root: &Path) -> anyhow::Result<Option<PathBuf>> {
     let profile = manifest.get("profile").and_then(|profiles| profiles.get("release"));
     let flags = std::env::var_os("RUSTFLAGS");
     let settings = Sha256::digest(format!("{compiler} {profile:?} {flags:?} {UNUSED_CRATES:?}"));
-    let settings: String = settings[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let settings = repository::hex(&settings[..8]);
     let directory = root.join(WORK_DIR);
     let executable = directory.join(format!("counts-{}-{settings}", LATEST.version));
     if !executable.exists() {

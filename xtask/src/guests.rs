@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use sha2::{Digest, Sha256};
 
 use crate::prerequisites::skip;
@@ -40,8 +40,11 @@ const PROFILE: [&str; 6] = [
     "profile.release.strip=true",
     "profile.release.debug=false",
 ];
-const INSTALL_HINT: &str = "\
-no compiler for wasm32-unknown-unknown was found. Install one with either of these commands:\n    rustup target add wasm32-unknown-unknown\n    apt-get install --no-install-recommends rustc-web rust-web-src   (Debian, together with rustup's cargo)";
+/// The applications whose released modules are never built again, each with a digest of its own sources. Nodes recognize
+/// these modules by their digests, which another compiler or library would change.
+const FROZEN: [(&str, &str); 2] = [("documents", "c572752d496b27a5"), ("transform", "23d6478eff525e5b")];
+const INSTALL_HINT: &str =
+    "no compiler for wasm32-unknown-unknown was found. Run `rustup target add wasm32-unknown-unknown`.";
 
 /// Builds the checked-in modules. With `--check`, compares them with a fresh build instead.
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -51,20 +54,18 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         _ => bail!("usage: cargo xtask guests [--check]"),
     };
     let root = repository::root();
+    check_frozen(&root)?;
     if check && is_built_from(&root, &sources(&root)?) {
         println!("guests: the sources have not changed since the modules were built");
         return Ok(());
     }
     let recorded = fs::read_to_string(root.join(COMPILER_FILE)).unwrap_or_default();
-    let mut compilers = Compiler::detect()?;
-    let matching = compilers.iter().position(|compiler| compiler.record == recorded);
-    if check && matching.is_none() {
-        skip("guests", skip_reason(&compilers, &recorded))?;
-    } else if compilers.is_empty() {
+    let mut compiler = Compiler::detect()?;
+    if check && compiler.as_ref().is_none_or(|it| it.record != recorded) {
+        skip("guests", skip_reason(compiler.take().as_ref(), &recorded))?;
+    } else if compiler.is_none() {
         bail!("{INSTALL_HINT}");
     }
-    let chosen = if check { matching } else { matching.or(Some(0)) };
-    let mut compiler = chosen.map(|position| compilers.swap_remove(position));
     if let Some(compiler) = &mut compiler {
         compiler.prepare(&root)?;
     }
@@ -79,31 +80,47 @@ fn is_built_from(root: &Path, sources: &str) -> bool {
     fs::read_to_string(root.join(SOURCES_FILE)).is_ok_and(|stored| stored == sources)
 }
 
+fn check_frozen(root: &Path) -> anyhow::Result<()> {
+    for (name, released) in FROZEN {
+        let directory = format!("apps/{name}/src/");
+        let found = digest(root, |path| path.starts_with(&directory) && !path.contains("/tests"))?;
+        ensure!(
+            found.starts_with(released),
+            "{directory} has changed, but its module is frozen. To release a new module, remove {name} from FROZEN in \
+             xtask/src/guests.rs, and follow the test built_in_modules_are_frozen. The digest is now {found}."
+        );
+    }
+    Ok(())
+}
+
 /// Returns a digest of the build inputs and of the modules themselves.
 fn sources(root: &Path) -> anyhow::Result<String> {
+    let is_source = |path: &str| {
+        let matches = |source: &&str| path == *source || source.ends_with('/') && path.starts_with(*source);
+        path != SOURCES_FILE && SOURCES.iter().any(matches)
+    };
+    Ok(digest(root, is_source)? + "\n")
+}
+
+fn digest(root: &Path, is_included: impl Fn(&str) -> bool) -> anyhow::Result<String> {
     let mut digest = Sha256::new();
-    for path in repository::files(root)? {
-        let is_source = |source: &&str| path == **source || source.ends_with('/') && path.starts_with(*source);
-        if path == SOURCES_FILE || !SOURCES.iter().any(is_source) {
-            continue;
-        }
+    for path in repository::files(root)?.into_iter().filter(|path| is_included(path)) {
         let bytes = fs::read(root.join(&path)).with_context(|| format!("cannot read {path}"))?;
         digest.update(format!("{path} {}\n", bytes.len()));
         digest.update(bytes);
     }
-    Ok(format!("{:x}\n", digest.finalize()))
+    Ok(repository::hex(&digest.finalize()))
 }
 
-fn skip_reason(compilers: &[Compiler], recorded: &str) -> String {
-    match compilers {
-        [] => INSTALL_HINT.to_owned(),
-        [first, ..] => format!(
+fn skip_reason(compiler: Option<&Compiler>, recorded: &str) -> String {
+    compiler.map_or(INSTALL_HINT.to_owned(), |compiler| {
+        format!(
             "the checked-in modules can be compared only with the compiler that built them \
-                 ({COMPILER_FILE}):\n{}\nthis machine has:\n{}",
+             ({COMPILER_FILE}):\n{}\nthis machine has:\n{}",
             indented(recorded),
-            indented(&first.record)
-        ),
-    }
+            indented(&compiler.record)
+        )
+    })
 }
 
 fn indented(text: &str) -> String {
@@ -169,6 +186,8 @@ enum Source {
     Package(String),
     /// A file in the WebAssembly text format, relative to the repository root.
     Text(String),
+    /// The checked-in module itself.
+    Frozen,
 }
 
 impl Guest {
@@ -183,7 +202,9 @@ impl Guest {
             let module = manifest.get("module").and_then(toml::Value::as_str);
             let module = module.with_context(|| format!("{path} has no `module` key"))?;
             let text = format!("apps/{name}/{}", module.replace(".wasm", ".wat"));
-            let source = if root.join(format!("apps/{name}/Cargo.toml")).exists() {
+            let source = if FROZEN.iter().any(|(frozen, _)| *frozen == name) {
+                Source::Frozen
+            } else if root.join(format!("apps/{name}/Cargo.toml")).exists() {
                 Source::Package(name.to_owned())
             } else if root.join(&text).exists() {
                 Source::Text(text)
@@ -203,6 +224,7 @@ impl Guest {
         match (&self.source, compiler) {
             (Source::Package(package), Some(compiler)) => build_package(root, compiler, package, locked).map(Some),
             (Source::Package(_), None) => Ok(None),
+            (Source::Frozen, _) => Ok(Some(fs::read(root.join(&self.module))?)),
             (Source::Text(path), _) => {
                 let module = wat::parse_str(repository::read(root, path)?);
                 module
@@ -249,54 +271,21 @@ pub struct Compiler {
     record: String,
     /// Environment variables for this toolchain's builds.
     variables: Vec<(&'static str, OsString)>,
-    /// Additional arguments for cargo.
-    arguments: &'static [&'static str],
     /// The directory of the standard library's sources, whose paths appear in panic messages.
     sources: PathBuf,
 }
 
 impl Compiler {
-    /// Returns the installed toolchains, in order of preference.
-    pub fn detect() -> anyhow::Result<Vec<Compiler>> {
-        let ours = Rustc::query("rustc".into()).context("cannot run rustc")?;
-        let mut found = Vec::new();
-        found.extend(Compiler::rustup(&ours));
-        found.extend(Compiler::debian(&ours));
-        Ok(found)
-    }
-
-    /// Returns rustup's rustc, if its WASM target is installed.
-    fn rustup(ours: &Rustc) -> Option<Compiler> {
-        let installed = ours.sysroot.join("lib/rustlib").join(TARGET).join("lib");
-        installed.exists().then(|| Compiler {
-            record: format!("compiler: {}\nstandard library: as rustup brings it\n", ours.version),
+    /// Returns the default toolchain, if its WASM target is installed.
+    pub fn detect() -> anyhow::Result<Option<Compiler>> {
+        let rustc = |arguments: &[&str]| output(Command::new("rustc").args(arguments)).context("cannot run rustc");
+        let libraries = Path::new(rustc(&["--print", "sysroot"])?.trim()).join("lib/rustlib");
+        let record = rustc(&["--version"])?;
+        Ok(libraries.join(TARGET).join("lib").exists().then(|| Compiler {
+            record,
             variables: Vec::new(),
-            arguments: &[],
-            sources: ours.sysroot.join("lib/rustlib/src/rust"),
-        })
-    }
-
-    /// Returns Debian's rustc-web, combined with rustup's cargo and linker. It builds the standard library from source.
-    fn debian(ours: &Rustc) -> Option<Compiler> {
-        let files = output(Command::new("dpkg").args(["--listfiles", "rustc-web"])).ok()?;
-        let path = files.lines().find(|line| line.ends_with("/bin/rustc"))?;
-        let debian = Rustc::query(path.into()).ok()?;
-        let sources = debian.sysroot.join("lib/rustlib/src/rust");
-        let linker = ours.sysroot.join("lib/rustlib").join(&ours.host).join("bin/rust-lld");
-        (sources.join("library/std").exists() && linker.exists()).then(|| Compiler {
-            record: format!(
-                "compiler: {} of Debian's rustc-web\nlinker: rust-lld of {}\nstandard library: built with the guests\n",
-                debian.version, ours.version
-            ),
-            variables: vec![
-                ("RUSTC", path.into()),
-                // This enables `-Z` on a stable cargo.
-                ("RUSTC_BOOTSTRAP", "1".into()),
-                ("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", linker.into()),
-            ],
-            arguments: &["-Z", "build-std=std,panic_abort"],
-            sources,
-        })
+            sources: libraries.join("src/rust"),
+        }))
     }
 
     /// Sets the flags that keep local paths out of the output.
@@ -319,7 +308,7 @@ impl Compiler {
     /// Returns a cargo command that uses this toolchain and ignores the user's `RUSTFLAGS`.
     pub fn cargo(&self, root: &Path) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        command.current_dir(root).args(self.arguments).env_remove("RUSTFLAGS");
+        command.current_dir(root).env_remove("RUSTFLAGS");
         // Incremental compilation changes the generated code.
         command.env("CARGO_INCREMENTAL", "0");
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
@@ -349,29 +338,6 @@ fn cargo_home() -> Option<PathBuf> {
     std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(home)
 }
 
-/// The version, host and sysroot that a rustc reports.
-struct Rustc {
-    version: String,
-    host: String,
-    sysroot: PathBuf,
-}
-
-impl Rustc {
-    fn query(path: PathBuf) -> anyhow::Result<Rustc> {
-        let about = output(Command::new(&path).args(["--version", "--verbose"]))?;
-        let sysroot = output(Command::new(&path).args(["--print", "sysroot"]))?;
-        let version = about.lines().next().unwrap_or_default().to_owned();
-        let host = about.lines().find_map(|line| line.strip_prefix("host: "));
-        Ok(Rustc {
-            version,
-            host: host
-                .with_context(|| format!("{} does not report a host", path.display()))?
-                .to_owned(),
-            sysroot: sysroot.trim().into(),
-        })
-    }
-}
-
 fn output(command: &mut Command) -> anyhow::Result<String> {
     let Output { status, stdout, .. } = command.output()?;
     if !status.success() {
@@ -388,19 +354,18 @@ mod tests {
         Compiler {
             record: record.to_owned(),
             variables: Vec::new(),
-            arguments: &[],
             sources: PathBuf::new(),
         }
     }
 
     #[test]
     fn skip_reason_names_the_required_compiler() {
-        let nothing = skip_reason(&[], "compiler: rustc 1\n");
+        let nothing = skip_reason(None, "compiler: rustc 1\n");
         assert!(
             nothing.contains("rustup target add wasm32-unknown-unknown"),
             "{nothing}"
         );
-        let other = skip_reason(&[compiler("compiler: rustc 2\n")], "compiler: rustc 1\n");
+        let other = skip_reason(Some(&compiler("compiler: rustc 2\n")), "compiler: rustc 1\n");
         assert!(other.contains("    compiler: rustc 1\n"), "{other}");
         assert!(other.contains("    compiler: rustc 2\n"), "{other}");
     }

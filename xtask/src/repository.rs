@@ -75,3 +75,8 @@ pub fn report(task: &str, problems: &[String]) -> anyhow::Result<()> {
         count => bail!("{task} found {count} problem{}", if count == 1 { "" } else { "s" }),
     }
 }
+
+/// Returns the bytes of a digest in lowercase hexadecimal.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -34,9 +34,8 @@ struct Properties {
 
 impl Properties {
     fn key(&self) -> Result<String, Refusal> {
-        let mut hash = format!("{:x}", Sha256::digest(sdk::to_json(self)?));
-        hash.truncate(32);
-        Ok(hash)
+        let hash = Sha256::digest(sdk::to_json(self)?);
+        Ok(hash[..16].iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
     fn load(context: &mut Context<'_>, key: &str) -> Result<Properties, Refusal> {

@@ -97,7 +97,7 @@ fn write_checksums(release: &Release) -> anyhow::Result<()> {
     for artifact in [release.archive(), release.deb(), release.image()] {
         let bytes = fs::read(&artifact)?;
         let name = artifact.file_name().unwrap_or_default().display();
-        sums += &format!("{:x}  {name}\n", Sha256::digest(&bytes));
+        sums += &format!("{}  {name}\n", crate::repository::hex(&Sha256::digest(&bytes)));
         println!("dist: {} ({} bytes)", artifact.display(), bytes.len());
     }
     programs::write(&release.output().join("SHA256SUMS"), sums)

@@ -45,8 +45,8 @@ pub fn run(root: &Path, pages: &[String]) -> anyhow::Result<()> {
                 Ok(()) => run_page(root, page, None)?,
                 Err(reason) => skip("examples", format!("pip cannot install DuckDB and pandas: {reason:#}"))?,
             },
-            TUTORIAL => match Compiler::detect()?.first() {
-                Some(compiler) => run_page(root, page, Some(compiler))?,
+            TUTORIAL => match Compiler::detect()? {
+                Some(compiler) => run_page(root, page, Some(&compiler))?,
                 None => skip("examples", "the tutorial requires the target wasm32-unknown-unknown")?,
             },
             TYPESCRIPT_TUTORIAL => match Command::new("npm").arg("--version").output() {

@@ -120,10 +120,7 @@ fn names(code: &str) -> Vec<String> {
         };
         in_limits |= item.starts_with("struct Limits ");
         let constant = item.strip_prefix("const ").filter(|rest| !rest.starts_with("fn "));
-        if let Some((name, _)) = constant
-            .or(Some(item).filter(|_| in_limits))
-            .and_then(|it| it.split_once(':'))
-        {
+        if let Some((name, _)) = constant.or(in_limits.then_some(item)).and_then(|it| it.split_once(':')) {
             names.push(name.trim().to_owned());
         }
     }

@@ -134,5 +134,5 @@ fn digest(root: &Path) -> anyhow::Result<String> {
         digest.update(format!("{path} {}\n", bytes.len()));
         digest.update(bytes);
     }
-    Ok(format!("{:x}\n", digest.finalize()))
+    Ok(repository::hex(&digest.finalize()) + "\n")
 }

@@ -63,14 +63,14 @@ impl Kind {
 }
 
 /// The key of a row that is written for every record. It rarely needs an allocation.
-pub(super) type Key = SmallVec<[u8; 128]>;
+pub(super) type Key = SmallVec<u8, 128>;
 
 pub(super) fn key_in(stream: &str, kind: Kind, suffix: &[u8]) -> Key {
     let mut key = Key::new();
     key.push(kind as u8);
-    key.extend_from_slice(stream.as_bytes());
+    key.extend(stream.as_bytes());
     key.push(0);
-    key.extend_from_slice(suffix);
+    key.extend(suffix);
     key
 }
 

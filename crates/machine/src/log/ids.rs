@@ -27,14 +27,22 @@ macro_rules! number {
     };
 }
 
-number!(/// The position of an entry in the replicated log, starting at 1.
-    Index(u64));
-number!(/// A Raft term. Each term has at most one leader.
-    Term(u64));
-number!(/// The id of a node. It is never reused, so a removed node that rejoins gets a new id.
-    NodeId(u64));
-number!(/// The id of a cluster, generated randomly when the cluster is created.
-    ClusterId(u64));
+number!(
+    /// The position of an entry in the replicated log, starting at 1.
+    Index(u64)
+);
+number!(
+    /// A Raft term. Each term has at most one leader.
+    Term(u64)
+);
+number!(
+    /// The id of a node. It is never reused, so a removed node that rejoins gets a new id.
+    NodeId(u64)
+);
+number!(
+    /// The id of a cluster, generated randomly when the cluster is created.
+    ClusterId(u64)
+);
 impl ClusterId {
     /// Returns the id as it appears in the API and in messages: 16 hexadecimal digits.
     #[must_use]
@@ -43,27 +51,47 @@ impl ClusterId {
     }
 }
 
-number!(/// The id of a client session. The value is opaque: it implies neither age nor order.
-    SessionId(u64));
-number!(/// The sequence number of a request within its session, starting at 1.
-    Sequence(u64));
-number!(/// The id of a change, which is the index of the entry that planned it.
-    ChangeId(u64));
-number!(/// The version number of an application, starting at 1.
-    Version(u32));
-number!(/// The version number of a table's document format, starting at 1.
-    Shape(u16));
-number!(/// The id of a stored table. It is never reused.
-    TableId(u32));
-number!(/// The position of an event in its stream, starting at 0. Offsets are consecutive.
-    Offset(u64));
-number!(/// A time in milliseconds since the Unix epoch. In the log, it comes from the leader's clock.
-    TimeMs(u64));
-number!(/// A cluster's feature level, which determines its formats and behavior. It is 0 before the first entry, and is never
+number!(
+    /// The id of a client session. The value is opaque: it implies neither age nor order.
+    SessionId(u64)
+);
+number!(
+    /// The sequence number of a request within its session, starting at 1.
+    Sequence(u64)
+);
+number!(
+    /// The id of a change, which is the index of the entry that planned it.
+    ChangeId(u64)
+);
+number!(
+    /// The version number of an application, starting at 1.
+    Version(u32)
+);
+number!(
+    /// The version number of a table's document format, starting at 1.
+    Shape(u16)
+);
+number!(
+    /// The id of a stored table. It is never reused.
+    TableId(u32)
+);
+number!(
+    /// The position of an event in its stream, starting at 0. Offsets are consecutive.
+    Offset(u64)
+);
+number!(
+    /// A time in milliseconds since the Unix epoch. In the log, it comes from the leader's clock.
+    TimeMs(u64)
+);
+number!(
+    /// A cluster's feature level, which determines its formats and behavior. It is 0 before the first entry, and is never
     /// lowered.
-    Level(u16));
-number!(/// The version of the fuel metering rules with which a module is instrumented.
-    MeterNumber(u16));
+    Level(u16)
+);
+number!(
+    /// The version of the fuel metering rules with which a module is instrumented.
+    MeterNumber(u16)
+);
 
 /// A Raft group of a cluster. A cluster has one group, but the formats allow for more. A record without a group belongs
 /// to the first group.

@@ -20,7 +20,7 @@ pub(crate) struct Cleaner {
 
 impl Duty for Cleaner {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let kafka = Some(&view.summary.kafka).filter(|_| view.now >= self.idle_until)?;
+        let kafka = (view.now >= self.idle_until).then_some(&view.summary.kafka)?;
         let Some(step) = kafka.cleaning(view.catalog(), view.log_time, &self.last) else {
             self.idle_until = view.now + IDLE_PAUSE * (kafka.extents.size() / 500) as u32;
             return None;

@@ -299,10 +299,7 @@ impl World {
         let wrap_backend = self.wrap_backend.clone();
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);
-            if damaged
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer)
-                .is_ok()
-            {
+            if damaged.try_update(Ordering::Relaxed, Ordering::Relaxed, fewer).is_ok() {
                 return Err(state::Error::Damaged {
                     directory: directory.to_owned(),
                     detail: "a test".to_owned(),

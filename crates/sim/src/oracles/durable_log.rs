@@ -111,7 +111,12 @@ impl DurableLog {
     fn read_vote(&mut self, disk: &Durable<'_>) {
         let bytes = self.vote_file.map(|file| disk.read(file, 0..2 * SLOT_BYTES));
         let bytes = bytes.unwrap_or_default();
-        let slots = bytes.chunks_exact(SLOT_BYTES).filter(|slot| ends_with_checksum(slot));
+        let slots = bytes
+            .as_chunks::<SLOT_BYTES>()
+            .0
+            .iter()
+            .map(|slot| &slot[..])
+            .filter(|slot| ends_with_checksum(slot));
         let mut slots: Vec<&[u8]> = slots.collect();
         slots.sort_by_key(|slot| u64_at(slot, 32));
         let (newest, previous) = (slots.pop(), slots.pop());

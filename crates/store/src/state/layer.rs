@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
 use machine::{Row, RowHash, TableId};
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{RecursiveRwLock, RecursiveRwLockReadGuard, RecursiveRwLockWriteGuard};
 
 use super::Size;
 use super::arena::Arena;
@@ -38,7 +38,8 @@ pub(super) struct Layer {
     bytes: usize,
     /// The storage for documents and long keys.
     packed: Arena,
-    order: RwLock<Order>,
+    /// A scan's visitor may read this layer again. With a plain lock, it would deadlock with a waiting writer.
+    order: RecursiveRwLock<Order>,
     /// Held while the order is updated. A second writer would otherwise wait for the whole scan of the first.
     sorting: parking_lot::Mutex<()>,
     /// The sorted ids of the tables that have a row in this layer.
@@ -57,7 +58,7 @@ struct Order {
 /// A view of a layer's rows in key order.
 pub(super) struct Ordered<'a> {
     layer: &'a Layer,
-    order: RwLockReadGuard<'a, Order>,
+    order: RecursiveRwLockReadGuard<'a, Order>,
 }
 
 impl Layer {
@@ -186,9 +187,7 @@ impl Layer {
     }
 
     fn ordered(&self) -> Ordered<'_> {
-        // Use a recursive read lock. A scan's visitor may read this layer again, and would otherwise deadlock with a
-        // waiting writer.
-        let complete = || Some(self.order.read_recursive()).filter(|order| order.known() == self.rows.len());
+        let complete = || Some(self.order.read()).filter(|order| order.known() == self.rows.len());
         if let Some(order) = complete() {
             return Ordered { layer: self, order };
         }
@@ -200,7 +199,7 @@ impl Layer {
         order.update(&self.rows);
         Ordered {
             layer: self,
-            order: RwLockWriteGuard::downgrade(order),
+            order: RecursiveRwLockWriteGuard::downgrade(order),
         }
     }
 }

@@ -110,7 +110,7 @@ pub(crate) fn step_runs<'a>(buffer: &RowBuffer<'a>) -> impl Iterator<Item = Run<
         // An automatic revert runs the previous version before it updates the catalog.
         let is_reverting =
             running.switched && step.bound.spec.action.is_none() && writer.is_some_and(|it| it != step.bound.version);
-        let running = Some(running).filter(|_| !is_reverting);
+        let running = (!is_reverting).then_some(running);
         Some(Run {
             bound: &step.bound,
             store,

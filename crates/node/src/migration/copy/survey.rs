@@ -39,7 +39,7 @@ impl Copier {
         // A forward migration starts a new journal, and scans again.
         let has_journal = plan.since.is_none() || page.is_none_or(|page| page.status != PageStatus::UnknownReader);
         let application = match source.app(&plan.application).await {
-            Ok(application) => Some(application).filter(|_| has_journal),
+            Ok(application) => has_journal.then_some(application),
             Err(error) if error.code() == Code::UnknownApplication => None,
             // This cluster may lack the permission, which copying does not require.
             Err(client::Error::Problem(_)) => return Ok(()),

@@ -210,7 +210,7 @@ impl Payloads {
         let mut head = Vec::new();
         let bytes_max = expected.verbatim_bytes_max.unwrap_or(COMMAND_BYTES_MAX);
         let first = first_line(&mut text, &mut head, bytes_max + 1)?;
-        let types = Some(&expected.types).filter(|_| expected.verbatim_bytes_max.is_none());
+        let types = expected.verbatim_bytes_max.is_none().then_some(&expected.types);
         let first = head[first].trim_ascii();
         let mut format = expected.format.unwrap_or_else(|| Format::of(first));
         let (is_detected, is_blank) = (expected.format.is_none(), first.is_empty());

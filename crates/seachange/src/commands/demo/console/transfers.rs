@@ -65,7 +65,7 @@ impl<'a> Transfers<'a> {
 
     async fn send(&self, client: &Client, sender: usize) {
         let (clock, mut random) = (&self.environment.clock, Random::of(sender));
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let next = clock.now() + SEND_INTERVAL;
             let (from, to, amount) = random_transfer(self.accounts, &mut random);
             let transfer = TransferCommand {
@@ -85,7 +85,7 @@ impl<'a> Transfers<'a> {
     }
 
     async fn check_continuously(&self) {
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             // After a failure, the next check resumes at the same offset. Only the last check reports its error.
             if self.check().await.is_ok() {
                 let commit = CommitRequest {
