@@ -95,21 +95,22 @@ fn prepare(
     request: &HttpRequest,
     token: Option<&str>,
 ) -> Result<hyper::Request<Full<Bytes>>, String> {
+    // A header value can be text outside ASCII only if it is passed as bytes.
     let mut builder = hyper::Request::builder()
         .method(request.method.clone())
         .uri(&request.path)
         .header(
             "user-agent",
-            format!("seachange-client/{} ({name})", env!("CARGO_PKG_VERSION")),
+            format!("seachange-client/{} ({name})", env!("CARGO_PKG_VERSION")).into_bytes(),
         );
     if !request.has_header("host") {
         builder = builder.header("host", address);
     }
     for (header, value) in &request.headers {
-        builder = builder.header(header, value);
+        builder = builder.header(header, value.as_bytes());
     }
     if let Some(token) = token.filter(|_| !request.has_header("authorization")) {
-        builder = builder.header("authorization", format!("Bearer {token}"));
+        builder = builder.header("authorization", format!("Bearer {token}").into_bytes());
     }
     builder
         .body(Full::new(request.body.clone()))
@@ -121,4 +122,16 @@ fn describe(error: &hyper::Error) -> String {
     let first: &dyn Error = error;
     let causes = std::iter::successors(Some(first), |&error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn header_values_need_not_be_ascii() {
+        let request = HttpRequest::get("/").header("content-type", "text/plain; name=é");
+        let prepared = prepare("é", "localhost", &request, Some("é")).unwrap();
+        assert_eq!(prepared.headers()["authorization"].as_bytes(), "Bearer é".as_bytes());
+    }
 }

@@ -163,7 +163,7 @@ pub(crate) async fn receive(
 
 /// Builds a response that streams a blob. A browser downloads it instead of displaying it.
 pub(crate) fn download(api: Api, application: &str, value: Blob) -> impl IntoResponse {
-    let media = HeaderValue::try_from(&value.media);
+    let media = HeaderValue::from_bytes(value.media.as_bytes());
     let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     let headers = [
         (header::CONTENT_TYPE, media),

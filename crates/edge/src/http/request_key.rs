@@ -90,7 +90,10 @@ mod tests {
     use super::*;
 
     fn key(values: &[&str]) -> Option<String> {
-        let headers = values.iter().map(|value| (HEADER, value.parse().unwrap())).collect();
+        let headers = values
+            .iter()
+            .map(|value| (HEADER, value.as_bytes().try_into().unwrap()))
+            .collect();
         parse(&headers).ok()?.map(String::from)
     }
 

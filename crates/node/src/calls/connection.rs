@@ -121,7 +121,7 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
     let is_secret = |name: &str| secrets.clone().any(|(secret, _)| is_same_header(name, secret));
     let own = call.headers.iter().filter(|(name, _)| !is_secret(name));
     for (name, value) in own.chain(secrets.clone()) {
-        let mut value = HeaderValue::try_from(value)?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes())?;
         value.set_sensitive(true);
         headers.insert(HeaderName::try_from(name)?, value);
     }
