@@ -13,7 +13,7 @@ const USES = [
   "new Date(time).toLocaleString('en-US', { timeZone: zone })",
   "DateTime.fromMillis(time, { zone }).plus({ days: 1 }).startOf('day').toISO()",
   "DateTime.fromISO('2024-03-10T02:30', { zone }).toFormat('cccc d LLLL yyyy h:mm a ZZ ZZZZ')",
-  "DateTime.fromMillis(time, { zone }).toLocaleString(DateTime.DATETIME_FULL)",
+  "DateTime.fromMillis(time, { zone }).toLocaleString(DateTime.DATETIME_FULL).replace('\\u202f', ' ')",
   "DateTime.fromFormat('3 November 2024 4:30', 'd MMMM yyyy H:mm', { zone }).diff(DateTime.fromMillis(time)).toFormat('d hh:mm')",
   "[new TZDate(time, zone).toISOString(), new TZDate(2024, 2, 10, 2, 30, zone).getTime(), tzName(zone, new Date(time))]",
   "[dayjs(time).tz(zone).format(), dayjs(time).tz(zone).startOf('day').format(), dayjs.tz('2024-11-03 01:30', zone).hour()]",

@@ -73,7 +73,8 @@ test("date options match Node.js or throw", sameCldr, () => {
     ...mixed,
     ...combinations({ dateStyle: styles, timeStyle: styles, ...clock }),
   ]) {
-    const code = `((format) => [format.format(1e12), format.formatToParts(1704154023045), format.resolvedOptions()])
+    const code = `((format) => [format.format(1e12), format.resolvedOptions(),
+      format.formatToParts(1704154023045).map((part) => ({ ...part, value: part.value.replace("\\u202f", " ") }))])
       (dateFormat("en-US", ${JSON.stringify(options)}))`;
     const result = evaluate(`(() => { try { return ${code} } catch (error) { return error.message } })()`);
     if (typeof result === "string") assert.match(result, /combination/);
@@ -90,6 +91,10 @@ test("methods of Date add default fields", sameCldr, () => {
     agrees(`${JSON.stringify(all)}.map((options) => [1e12, NaN].map((time) => new Date(time).${method}([], options)))`);
   }
   assert.equal(evaluate('new Date(0).toLocaleTimeString("en-US", { hour12: false })'), "00:00:00");
+});
+
+test("parts have a narrow space before AM", () => {
+  assert.equal(evaluate('dateFormat("en", { hour: "numeric" }).formatToParts(0)[1].value'), "\u202f");
 });
 
 test("options can be getters of a class", () => {

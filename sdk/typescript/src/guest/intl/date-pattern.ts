@@ -109,7 +109,6 @@ export function choosePattern(
     else fields.hour = "2-digit";
   }
   const followsWeekday = date === "E" && time !== "H" && !timeZoneName && !fractionalSecondDigits;
-  if (time === "H" && timeZoneName) time += "h";
   if (timeZoneName) time += time ? " z" : "z";
   const separator = month === "long" ? " at " : followsWeekday ? " " : ", ";
   return { pattern: date && time ? date + separator + time : date + time, fields };

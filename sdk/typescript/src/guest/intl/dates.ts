@@ -98,7 +98,7 @@ class DateTimeFormat {
     }
   }
 
-  /** As in Node.js, only `formatToParts` has a narrow space before AM and PM. */
+  /** As in every released SDK, only `formatToParts` has a narrow space before AM and PM. */
   get format(): (date?: Date | number) => string {
     return (date) =>
       this.formatToParts(date).reduce((text, { value }) => text + (value === "\u202f" ? " " : value), "");
