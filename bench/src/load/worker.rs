@@ -56,11 +56,7 @@ impl Shared {
     /// Reserves one more request. Returns `false` if the load is stopped or exhausted.
     fn takes_one(&self) -> bool {
         let one = |left: u64| left.checked_sub(1);
-        !self.stop.load(Ordering::Relaxed)
-            && self
-                .left
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one)
-                .is_ok()
+        !self.stop.load(Ordering::Relaxed) && self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, one).is_ok()
     }
 
     /// Records an acknowledgement at time `now`.
