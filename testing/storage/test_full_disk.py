@@ -274,7 +274,8 @@ class FullDisk(unittest.TestCase):
         for _ in range(32):
             self.assertTrue(self.insert(4096))
         self.node.verify()
-        self.leave_free(31)
+        # The new binary frees 2 MiB when it deletes the old one's compiled module.
+        self.leave_free(29)
         self.upgrade()
         self.node.until("the shortage", lambda: self.node.metric("disk_free_bytes") < 32 << 20)
         self.node.call("POST", "/v1/level/raise", {})
