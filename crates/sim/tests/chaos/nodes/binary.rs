@@ -7,12 +7,10 @@ use anyhow::{Context, ensure};
 /// provides a binary's path only to the tests of its own package.
 pub fn build() -> anyhow::Result<PathBuf> {
     let test_path = std::env::current_exe()?;
-    // …/target/PROFILE/deps/chaos-HASH
-    let profile = test_path
-        .ancestors()
-        .nth(2)
-        .context("the test executable is not in a target directory")?;
-    let target = profile.parent().context("the profile directory has no parent")?;
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
+    let target = target.context("the temporary directory has no parent")?;
+    let profile = test_path.ancestors().find(|it| it.parent() == Some(target));
+    let profile = profile.context("the test executable is not in the target directory")?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         // Build a test that needs the binary, exactly as `cargo test --workspace` does. Building the package alone
