@@ -45,6 +45,19 @@ fn later_version_takes_over_the_backfill() {
 }
 
 #[test]
+fn hotfix_cannot_approve_a_passed_move() {
+    let mut shop = shop();
+    // A result that repeats the input fails the move.
+    shop.code.program = Rc::new(|_, input| input);
+    shop.plan(&new(Engine::Move, 2));
+    let passed = shop.change;
+    while shop.prepare() {}
+    shop.plan(&old());
+    assert_eq!(shop.run.step(shop.change, Step::Approve), "step_refused");
+    shop.take(passed, Step::Approve);
+}
+
+#[test]
 fn takeover_waits_for_every_voter() {
     let (mut shop, passed) = passed(&new(Engine::Step, 2));
     let Decision::Planned(later) = shop.try_plan(&new(Engine::Step, 2)) else {
