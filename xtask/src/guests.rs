@@ -40,7 +40,7 @@ const PROFILE: [&str; 6] = [
     "profile.release.strip=true",
     "profile.release.debug=false",
 ];
-/// The applications whose released modules are never built again, each with a digest of its own sources. Nodes recognize
+/// The applications whose released modules are never built again, each with a digest of its sources. Nodes recognize
 /// these modules by their digests, which another compiler or library would change.
 const FROZEN: [(&str, &str); 2] = [("documents", "c572752d496b27a5"), ("transform", "23d6478eff525e5b")];
 const INSTALL_HINT: &str =
