@@ -33,6 +33,6 @@ test("the build warms schema libraries", () => {
     return lines.map((line) => Number(/: ([\d,]+)$/.exec(line)?.[1]?.replaceAll(",", "")));
   };
   const [warmed = NaN, cold = NaN, named = NaN] = fuel("fixture/warmed.ts");
-  assert.ok(1.25 * warmed < cold, `${warmed} and ${cold}`);
+  assert.ok(2 * warmed < cold, `${warmed} and ${cold}`);
   assert.ok(named > 0, "the sample is refused");
 });
