@@ -63,7 +63,7 @@ fn add_fields(tables: &mut Tables, schemas: &Value, path: &str, name: &str, mini
         };
         let description = schema["description"]
             .as_str()
-            .or(schema["oneOf"][0]["description"].as_str());
+            .or(schema["oneOf"][1]["description"].as_str());
         let description = description.unwrap_or_else(|| panic!("{name}.{field} has no doc comment"));
         let row: [(&str, &str); 4] = [
             ("Field", &format!("`{field}`")),
