@@ -10,9 +10,21 @@ use crate::pins::inversion::{self, INVERT, REPORT, Site};
 
 #[test]
 #[ignore = "slow"]
-fn inverting_any_check_fails_a_test() {
-    let mut checks = BTreeMap::new();
+fn inverting_any_even_check_fails_a_test() {
+    invert_half(0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn inverting_any_odd_check_fails_a_test() {
+    invert_half(1);
+}
+
+/// Inverts the checks whose names have a length of this parity. All of them together would come close to the deadline.
+fn invert_half(parity: usize) {
+    let (mut checks, is_selected) = (BTreeMap::new(), |name: &str| name.len() % 2 == parity);
     find_checks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "", &mut checks);
+    checks.retain(|_, name| is_selected(name));
     let total = checks.len();
     let mut records = super::released(".zst");
     records.sort_by_key(|record| record.steps.len());
@@ -45,7 +57,7 @@ fn inverting_any_check_fails_a_test() {
     let listed = super::read("equivalent.txt");
     let listed = listed
         .lines()
-        .filter(|line| !line.starts_with(['#', ' ']) && !line.is_empty());
+        .filter(|line| !line.starts_with(['#', ' ']) && !line.is_empty() && is_selected(line));
     let survivors: Vec<&str> = checks.values().map(String::as_str).collect();
     assert_eq!(survivors, listed.collect::<Vec<_>>(), "{checks:#?}");
 }

@@ -28,7 +28,7 @@ pub use requirements::Scope;
 const WORK_DIR: &str = "target/test-results";
 const DEADLINE: Duration = Duration::from_secs(300);
 /// The deadline of tests that are marked as ignored, which include the slow ones.
-const IGNORED_DEADLINE: Duration = Duration::from_secs(1800);
+const IGNORED_DEADLINE: Duration = Duration::from_secs(900);
 /// The suite whose tests mostly wait for other processes.
 const END_TO_END: &str = "seachange/end_to_end";
 /// The suites that run the binary. The build of [`END_TO_END`] provides it.
