@@ -23,6 +23,7 @@ mod ports;
 pub mod request_keys;
 mod security;
 mod shared_map;
+pub mod standby;
 mod state;
 mod streams;
 mod tables;

@@ -49,6 +49,7 @@ impl Machine {
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
+            Body::PromoteStandbys(how) => crate::members::promote_standbys(self.catalog_mut(), index, time, how),
             Body::RaiseWithout(requested) => self.raise_level(index, requested, &*world.txn)?,
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),

@@ -24,6 +24,8 @@ pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: Update
             let detail = format!("{name} is not a voter, so it cannot become the leader");
             return refused("members_invalid", detail);
         }
+        MemberUpdate::Standby { zone } => return crate::standby::join(catalog, index, node, zone),
+        MemberUpdate::CountStandby => return crate::standby::count(catalog, index, node),
         MemberUpdate::Zone { name } => notes.zone = name,
         MemberUpdate::Learner { stays } => notes.learner = stays,
         MemberUpdate::Drained { is } => notes.drained = is,

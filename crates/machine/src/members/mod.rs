@@ -17,13 +17,13 @@ use std::collections::BTreeSet;
 use crate::change::lifecycle;
 use crate::{
     Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, NamedNode, NodeId, Report,
-    Stage, Step, Subject, TimeMs, limits, refused,
+    Stage, Step, Subject, TimeMs, limits, refused, standby,
 };
 use model::{MemberAttributes, MembershipOptions, PlanDirection, PlanMembers, Recovered, Roster};
 
 pub(crate) use attributes::update_member;
 pub use fault_tolerance::may_fail;
-pub(crate) use recovery::recover;
+pub(crate) use recovery::{promote_standbys, recover};
 pub(crate) use registration::found;
 
 /// The default node name. A node with this name does not implicitly replace a member with the same name.
@@ -63,6 +63,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
     if let Err(refused) = check(catalog, &request) {
         return refused;
     }
+    catalog.cluster.standby.is_switching = request.is_switchover(catalog);
     let after = request.after(catalog);
     catalog.expect(&request.options.expected);
     let (before, reason, beside) = (request.before, request.reason, request.options);
@@ -143,6 +144,7 @@ pub(super) fn perform_step(
         Step::Abort => {
             lifecycle::end(catalog, id, Stage::Aborted);
             catalog.remove_placeholders();
+            catalog.cluster.standby.is_switching = false;
             catalog.cluster.members.options = MembershipOptions::default();
             Ok(ChangeEventKind::Aborted)
         }
@@ -179,9 +181,15 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     let options = std::mem::take(&mut catalog.cluster.members.options);
     let gone = &gone - &catalog.learners;
     catalog.unregister(gone.iter().copied());
+    let is_switchover = catalog.cluster.standby.is_switching;
+    if is_switchover {
+        standby::exchange_roles(catalog, at.0, &options.demoted);
+    } else {
+        standby::leave(catalog, at.0, &(&gone | &new));
+    }
     let notes = &mut catalog.cluster.members.attributes;
     notes.retain(|node, _| !gone.contains(node));
-    for node in &options.demoted {
+    for node in options.demoted.iter().filter(|_| !is_switchover) {
         notes.entry(*node).or_default().learner = true;
     }
     for node in new {
@@ -233,9 +241,12 @@ impl Catalog {
         })
     }
 
-    /// Returns the voter that a learner may replace: the only voter with the same name.
+    /// Returns the voter that a learner may replace: the only voter with the same name. A standby replaces no voter.
     #[must_use]
     pub fn namesake(&self, learner: NodeId) -> Option<NodeId> {
+        if self.is_standby(learner) {
+            return None;
+        }
         let is_voter = |node: &NodeId| *node != learner && self.voters.contains(node);
         let mut voters = self.members_with_same_name(learner).filter(is_voter);
         let only = voters.next()?;
@@ -254,6 +265,9 @@ impl Catalog {
     /// Returns a message that explains why a former member was removed.
     #[must_use]
     pub fn removal_reason(&self, node: NodeId) -> String {
+        if let Some(notice) = self.supersession(node) {
+            return notice.reason();
+        }
         let recoveries = self.cluster.members.recoveries.iter().zip(2..);
         let without = |(recovered, _): &(&Recovered, u64)| recovered.request.dead.contains(&node);
         match recoveries.into_iter().find(without) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::log::codec::{Codec, Error, Reader};
-use crate::{Index, NodeId, TimeMs, numbered, record, variants};
+use crate::{Feature, Index, NodeId, TimeMs, numbered, record, variants};
 
 /// A node, with the name that it had at the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,6 +181,13 @@ pub enum MemberUpdate {
         /// See [`MemberAttributes::kafka`].
         address: String,
     },
+    /// Makes a learner a standby.
+    Standby {
+        /// The member's zone.
+        zone: String,
+    },
+    /// Lets a standby count towards the majority of the standbys.
+    CountStandby,
 }
 variants!(MemberUpdate {
     1 Zone { name },
@@ -189,7 +196,16 @@ variants!(MemberUpdate {
     4 Lead {},
     5 Named {},
     6 Kafka { address },
+    7 Standby { zone },
+    8 CountStandby {},
 });
+
+impl MemberUpdate {
+    /// Returns the feature that introduced the update, if earlier releases cannot decode it.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        matches!(self, MemberUpdate::Standby { .. } | MemberUpdate::CountStandby).then_some(Feature::Standbys)
+    }
+}
 
 /// The cluster's fault tolerance in each phase of a plan. Without a plan, it covers only the current voters.
 #[derive(Debug, Clone, PartialEq, Eq)]

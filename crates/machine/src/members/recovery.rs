@@ -1,6 +1,7 @@
 //! Recovery from the permanent loss of a quorum, based on the log of one surviving member.
 
 use crate::change::lifecycle;
+use crate::standby::{self, Promotion};
 use crate::{Catalog, ChangeEventKind, Decision, Index, MembershipOptions, Recover, Recovered, Stage, TimeMs, limits};
 
 pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Recover) -> Decision {
@@ -9,6 +10,8 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
         catalog.record_event(id, (index, time), ChangeEventKind::Aborted);
     }
     catalog.unregister(how.dead.iter().copied());
+    catalog.cluster.standby.is_switching = false;
+    standby::leave(catalog, index, &(&how.dead | &[how.survivor].into()));
     // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;
@@ -27,6 +30,11 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
     let own = catalog.cluster.id;
     catalog.cluster.service.mark_unresolved(own, index);
     Decision::Done { index }
+}
+
+pub(crate) fn promote_standbys(catalog: &mut Catalog, index: Index, time: TimeMs, promotion: Promotion) -> Decision {
+    standby::promote(catalog, index, time, &promotion);
+    recover(catalog, index, time, promotion.recovery)
 }
 
 impl Catalog {

@@ -65,6 +65,8 @@ impl Catalog {
                 self.expect(&plan.options.expected);
             }
             Body::Recover(how) => drop(recovery::recover(self, index, TimeMs(0), how)),
+            Body::PromoteStandbys(how) => drop(recovery::promote_standbys(self, index, TimeMs(0), how)),
+            Body::UpdateMember(request) => drop(super::update_member(self, index, request)),
             _ => {}
         }
     }

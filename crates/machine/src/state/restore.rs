@@ -52,6 +52,7 @@ pub fn restore_row(
     catalog.voters = BTreeSet::from([node]);
     catalog.learners = BTreeSet::new();
     catalog.cluster.members = MemberCatalog::default();
+    catalog.cluster.standby = Default::default();
     // Admissions and revocations remain, so that a restore does not let an excluded machine in.
     catalog.cluster.certificates.members.clear();
     catalog.cluster.backup_configurations.clear();

@@ -78,6 +78,9 @@ settings! {
     IdempotencyKeyBytes = 15, "idempotency-key-bytes", 0..=1 << 50;
     /// If 1, new idempotency keys are rejected. Setting 0 also ends the pauses after stopped migrations. Requires level 4.
     IdempotencyKeysPaused = 16, "idempotency-keys-paused", 0..=1;
+    /// The bound on what a promotion can lose. The leader serves only while a majority of the standbys has confirmed
+    /// everything that it sent up to this many milliseconds ago. Requires level 5.
+    StandbyLagMaxMs = 17, "standby-lag-max-ms", 500..=600_000;
 }
 
 impl Setting {
@@ -90,6 +93,7 @@ impl Setting {
             Setting::IdempotencyKeySeconds | Setting::IdempotencyKeyBytes | Setting::IdempotencyKeysPaused => {
                 Some(Feature::RequestKeys)
             }
+            Setting::StandbyLagMaxMs => Some(Feature::Standbys),
             _ => None,
         }
     }

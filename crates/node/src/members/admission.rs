@@ -173,5 +173,5 @@ impl MembershipReconciler {
 /// that voter instead.
 fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
-    !replaces && !catalog.member_attributes(node).learner
+    !replaces && !catalog.member_attributes(node).learner && !catalog.is_with_standbys(node)
 }

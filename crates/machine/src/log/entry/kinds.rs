@@ -13,6 +13,7 @@ use crate::migration::model::kafka_import::ImportKafka;
 use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
+use crate::standby::model::Promotion;
 use crate::tables::model::remainders::PurgeRemainders;
 use crate::tiering::model as tiering;
 use crate::{
@@ -254,6 +255,8 @@ kinds! {
     74 SetRandomSecret(body: RandomSecret) [MayUseReserve, Since(Feature::KeyedRandom)];
     /// Ends the deferral of requests.
     75 ResumeCommands [MayUseReserve, Since(Feature::FuelBudgets)];
+    /// Makes the standbys the voters of a new epoch. A standby appends the entry to its own log, without a leader.
+    76 PromoteStandbys(body: Promotion) [MayUseReserve, Since(Feature::Standbys)];
 }
 
 impl Body {
@@ -315,6 +318,7 @@ impl Body {
         }
         let newer = match self.bare() {
             Body::ChangeSetting(request) => request.setting.needs(),
+            Body::UpdateMember(request) => request.update.needs(),
             Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
             Body::ResolveTimers(ResolveTimers {
                 action: crate::TimerAction::ResumeHeld | crate::TimerAction::CancelHeld,

@@ -387,6 +387,19 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             committed: Index(98),
             reason: "two disks are gone".into(),
         }),
+        Body::PromoteStandbys(crate::standby::Promotion {
+            recovery: Recover {
+                survivor: node,
+                dead: [NodeId(9)].into(),
+                held: Index(100),
+                committed: Index(98),
+                reason: "the region is gone".into(),
+            },
+            held_term: crate::Term(3),
+            era: crate::standby::Era { number: 1 },
+            voters: [node].into(),
+            counted: [node].into(),
+        }),
     ]
 }
 

@@ -298,6 +298,7 @@ fields!(ClusterCatalog {
     backup_configurations: [Members],
     scram_sha512: [Tokens],
     calls: [Calls],
+    standby: [Members],
 });
 
 const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {

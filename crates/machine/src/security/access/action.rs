@@ -58,7 +58,7 @@ impl Body {
             // Clients' credentials may be forwarded to these addresses, as to those of a fence.
             Body::StepLineage(LineageStep::RecordMembers { .. }) => Action::to(Right::Vouch),
             Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
-            Body::SetRandomSecret(_) => Action::to(Right::Administer),
+            Body::SetRandomSecret(_) | Body::PromoteStandbys(_) => Action::to(Right::Administer),
             Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),

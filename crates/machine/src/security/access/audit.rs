@@ -63,9 +63,12 @@ impl Machine {
     /// Returns a rejection if the requester lacks the permission for `body`. The receiving node may have checked it
     /// against outdated roles.
     pub(crate) fn check_permission(&self, by: &Requester, body: &Body) -> Option<Decision> {
-        // `Recover` does its own permission check. `SkipEntry` takes effect as soon as it is committed, so only the
-        // receiving node can authorize it.
-        if matches!(body, Body::ChangeAccess(ChangeAccess::Recover) | Body::SkipEntry(_)) {
+        // `Recover` does its own permission check. `SkipEntry` and `PromoteStandbys` take effect before they are applied,
+        // so only the receiving node can authorize them.
+        if matches!(
+            body,
+            Body::ChangeAccess(ChangeAccess::Recover) | Body::SkipEntry(_) | Body::PromoteStandbys(_)
+        ) {
             return None;
         }
         let access = &self.catalog.cluster.access;

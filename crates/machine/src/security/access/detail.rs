@@ -37,6 +37,7 @@ impl Body {
             Body::RaiseWithout(requested) => format!("level {}", requested.level),
             Body::RegisterNode(node) => node.name.clone(),
             Body::UpdateMember(requested) => format!("node {}", requested.node),
+            Body::PromoteStandbys(promotion) => format!("after entry {}", promotion.recovery.held),
             Body::SkipEntry(requested) => format!("entry {}", requested.entry),
             Body::ControlConversion(requested) => requested.application.clone(),
             Body::ResolveTimers(request) => {

@@ -129,6 +129,7 @@ const PARTS: &[Part] = &[
     field!(deferred_proposers),
     contract_field!(history),
     field!(migration_changes),
+    field!(cluster.standby),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -168,6 +168,8 @@ pub struct ClusterCatalog {
     pub scram_sha512: crate::SharedMap<crate::TokenId, crate::ScramSha512Keys>,
     /// The pause of calls to other systems.
     pub calls: crate::calls::model::Control,
+    /// The standbys and their promotions.
+    pub standby: crate::standby::model::StandbyCatalog,
 }
 
 /// An application that is installed, or whose installation was planned.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use environment::Disk;
 use environment::channel::mpsc;
+use machine::standby::Supersession;
 use machine::{Index, NodeId};
 use parking_lot::Mutex;
 use store::format::metadata::{self, NodeMetadata, Repair};
@@ -240,6 +241,11 @@ impl Lifecycle {
     /// Stops the node because it was removed from the cluster.
     pub fn removed(&self, reason: &str) {
         self.end(ExitReason::Removed(removal(reason, &self.0.data)));
+    }
+
+    /// Stops the node because a promotion of the standbys has replaced its history.
+    pub fn superseded(&self, notice: &Supersession) {
+        self.removed(&notice.reason());
     }
 
     /// Reports a fatal error. If the disk is full, that is assumed to be the cause, and the node restarts when space is

@@ -94,6 +94,7 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::IdempotencyKeySeconds) => "keys last 24 hours",
         Some(Setting::IdempotencyKeyBytes) => "keys may use 1 GiB",
         Some(Setting::IdempotencyKeysPaused) => "new keys are accepted, except after a stopped migration",
+        Some(Setting::StandbyLagMaxMs) => "writes do not depend on the standbys",
         None => "not set",
     }
 }

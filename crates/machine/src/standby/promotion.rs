@@ -1,0 +1,64 @@
+//! The effects of a promotion.
+
+use std::collections::BTreeSet;
+
+use super::{Era, Promoted, Promotion, Supersession};
+use crate::{Catalog, Index, NodeId, TimeMs};
+
+/// Replaces the voters by the standbys. The caller then applies the promotion's recovery, which removes the old members.
+///
+/// The entry cannot be refused, because Raft has already used the membership that follows it.
+pub(crate) fn promote(catalog: &mut Catalog, index: Index, time: TimeMs, promotion: &Promotion) {
+    let dead = &promotion.recovery.dead;
+    let address = |node: &NodeId| Some((*node, catalog.cluster.nodes.get(node)?.peer_address.clone()));
+    let promoted = Promoted {
+        index,
+        time,
+        held_term: promotion.held_term,
+        epoch: catalog.epoch() + 1,
+        era: promotion.era,
+        superseded: dead.iter().filter_map(address).collect(),
+        zones: catalog.zones_of(&promotion.voters),
+    };
+    let zones = &catalog.zones_of(dead) - &promoted.zones;
+    let members = &(&catalog.voters | &catalog.learners) - dead;
+    catalog.learners = &members - &promotion.voters;
+    catalog.voters = promotion.voters.clone();
+    let standby = &mut catalog.cluster.standby;
+    standby.nodes = BTreeSet::new();
+    standby.counted = BTreeSet::new();
+    standby.counted_at = index;
+    standby.zones = zones;
+    standby.is_switching = false;
+    standby.promotions.push(promoted);
+    // The outage must not revert an upgrade that the operator had no chance to confirm.
+    for state in catalog.safeguard_states.values_mut() {
+        state.deadline = None;
+    }
+}
+
+impl Catalog {
+    /// Returns the era of the latest promotion, or the first era.
+    #[must_use]
+    pub fn era(&self) -> Era {
+        let latest = self.cluster.standby.promotions.last();
+        latest.map(|promoted| promoted.era).unwrap_or_default()
+    }
+
+    /// Returns the notice for `node`, if a promotion has removed it.
+    #[must_use]
+    pub fn supersession(&self, node: NodeId) -> Option<Supersession> {
+        let promotions = &self.cluster.standby.promotions;
+        let mut candidates = promotions.iter();
+        let promoted = candidates.find(|promoted| promoted.superseded.contains_key(&node))?;
+        let voters = self.voters.iter().filter_map(|voter| self.cluster.nodes.get(voter));
+        Some(Supersession {
+            node,
+            epoch: promoted.epoch,
+            era: promoted.era,
+            held: Index(promoted.index.0 - 1),
+            held_term: promoted.held_term,
+            voters: voters.map(|voter| voter.peer_address.clone()).collect(),
+        })
+    }
+}
