@@ -32,6 +32,7 @@ mod routing;
 mod security;
 mod server;
 mod service;
+mod standby;
 pub mod starting;
 mod streams;
 mod tables;

@@ -112,9 +112,10 @@ pub use ports::{
     CommandCounts, Commands, ConnectionId, Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks,
     Event, EventPage, EventView, ExpectedLayout, Fetched, Forwarding, LeaderTerm, LeaderWait, LeaderWaitKind,
     LossyDocument, MemberStatus, Misuse, NotReady, Overview, Pair, PeerReport, Pending, Prefetch, Problem, ProblemKind,
-    Read, ReadError, ReadResponse, ReadValue, ReadView, ReadViews, Reads, Rehearser, Role, RowSummary, Scanned,
-    Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus,
-    Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial, TrialResult,
+    PromotionError, PromotionReport, PromotionRequest, Read, ReadError, ReadResponse, ReadValue, ReadView, ReadViews,
+    Reads, Rehearser, ReusedOffset, Role, RowSummary, Scanned, Schedule, SnapshotFile, SnapshotListing, StageTimes,
+    StateError, StateRead, StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, TimerBacklog,
+    Topics, Trap, Trial, TrialResult,
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{

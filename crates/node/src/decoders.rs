@@ -11,6 +11,7 @@ use crate::peer::empty_node::EmptyNode;
 use crate::peer::frames::{self, Hello, Welcome};
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed};
 use crate::peer::report::{Report, ReportRequest};
+use crate::standby::promotion::messages as promotion;
 
 /// Decodes the bytes as a frame, and as the body of each kind of frame.
 ///
@@ -40,6 +41,11 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<LogEnd>(bytes);
     round_trip::<Report>(bytes);
     round_trip::<ReportRequest>(bytes);
+    round_trip::<promotion::Candidacy>(bytes);
+    round_trip::<promotion::Outcome>(bytes);
+    round_trip::<promotion::PromiseRequest>(bytes);
+    round_trip::<promotion::AttemptState>(bytes);
+    round_trip::<machine::standby::Supersession>(bytes);
     round_trip::<store::snapshot::Header>(bytes);
 }
 

@@ -13,7 +13,7 @@
 //! | `storage` | Checkpoints, snapshots and repair |
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
-//! | `apps`, `backup`, `calls`, `health`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
+//! | `apps`, `backup`, `calls`, `health`, `kafka`, `maintenance`, `members`, `migration`, `security`, `standby`, `streams`, `tables`, `tiering` | Each feature's tasks |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
@@ -42,6 +42,7 @@ mod raft;
 pub mod replay;
 mod security;
 mod service;
+mod standby;
 mod state;
 mod storage;
 mod streams;
@@ -61,6 +62,7 @@ pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
 pub use state::buffer_limits::BufferLimits;
 pub use state::lifecycle::{ExitReason, RebuildError, request_rebuild};
+pub use state::promises::PROMISES_FILE;
 pub use storage::error::StorageError;
 pub use storage::maintenance::{Maintenance, MaintenanceOptions};
 pub use storage::snapshots::StorageProblem;

@@ -294,6 +294,7 @@ fn node_config(
         zone: config.zone.clone(),
         named: config.named,
         learner: config.learner,
+        standby: options.founding.standby,
         registry: registry.clone(),
         module_cache_bytes: options.module_cache_bytes,
         level_max,

@@ -15,7 +15,8 @@ use node::MODULE_CACHE_DIRECTORY;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 13] = [
+const NODE_FILES: [&str; 14] = [
+    node::PROMISES_FILE,
     node::backup::DESTINATION_FILE,
     "conflict",
     "rejoin",

@@ -10,6 +10,7 @@ mod lineage;
 mod migration;
 mod peer;
 mod plans;
+mod promotion;
 mod records;
 mod remainders;
 mod rows;

@@ -2,13 +2,12 @@
 
 mod plan;
 mod render;
+pub(crate) mod service;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{
-    MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
-};
-use machine::{Body, Catalog, MemberUpdate, NodeId, UpdateMember};
+use client::wire::{MemberList, MemberNoted, MemberRequest, MembersOutlook, MembersRequest, Planned};
+use machine::{Body, MemberUpdate, UpdateMember};
 
 pub(crate) use self::plan::resolve_names;
 pub(crate) use self::render::show;
@@ -70,37 +69,7 @@ pub(super) async fn change(api: Api, request: Request) -> Result<Written<Planned
 )]
 pub(super) async fn dry_run(api: Api, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
     let (_, plan) = plan::read(&api, request).await?;
-    let tolerance = api.cluster.fault_tolerance(Some(plan.clone())).await;
-    let tolerance = tolerance?;
-    let mut catalog = Catalog::clone(&api.cluster.catalog());
-    let refused = machine::change::check_members(&catalog, &plan).or_else(|| tolerance.degrades(&plan));
-    // Add the expected nodes to this copy of the catalog, so that their names can be resolved.
-    catalog.expect(&plan.options.expected);
-    let name = |node: &NodeId| catalog.node_name(*node);
-    Ok(Json(MembersOutlook {
-        steps: tolerance
-            .steps
-            .iter()
-            .map(|step| MembersStep {
-                when: step.when.name().to_owned(),
-                voters: step
-                    .voters
-                    .iter()
-                    .map(|voters| voters.iter().map(name).collect())
-                    .collect(),
-                may_fail: step.may_fail,
-            })
-            .collect(),
-        cautions: tolerance
-            .cautions
-            .iter()
-            .map(|caution| MembersCaution {
-                name: caution.name().to_owned(),
-                what: caution.to_string(),
-            })
-            .collect(),
-        refused,
-    }))
+    service::preview(&api, &plan).await.map(Json)
 }
 
 /// Transfer leadership to a member, or drain it

@@ -8,6 +8,7 @@ mod cluster;
 mod commands;
 mod copy;
 mod overview;
+mod promotion;
 mod reads;
 mod rehearser;
 mod snapshots;
@@ -29,6 +30,7 @@ pub use overview::{
     CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem, ProblemKind,
     Role, Status, TimerBacklog,
 };
+pub use promotion::{PromotionError, PromotionReport, PromotionRequest, ReusedOffset};
 pub use reads::{ClientStatePage, Consistency, ExpectedLayout, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};

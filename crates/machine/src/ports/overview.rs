@@ -343,6 +343,15 @@ pub trait Overview: Send + Sync {
     fn catalog(&self) -> Arc<Catalog>;
     /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.
     fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>>;
+    /// Promotes the standbys, of which this node must be one. The default is for implementations that hold no state.
+    fn promote_standbys(
+        &self,
+        _request: super::PromotionRequest,
+    ) -> Pending<'_, Result<super::PromotionReport, super::PromotionError>> {
+        Box::pin(std::future::ready(Err(super::PromotionError::refused(
+            "there are no standbys",
+        ))))
+    }
     /// Lists what a takeover would leave behind, change or refuse, without modifying either cluster. The default is for
     /// implementations that hold no state.
     fn assess_takeover(&self, _plan: crate::PlanTakeover) -> Pending<'_, Result<Vec<Finding>, String>> {

@@ -131,13 +131,16 @@ async fn extend(
     if log.term_at(end) == Some(end_term) {
         return Ok(log.save_committed(Some((end, end_term)))?);
     }
-    let inventory = Inventory::new(history, Vec::new(), bucket.pages(history, survivor.committed).await?);
-    let lacks = |after: Index| Error::Incomplete(format!("the backup's log does not continue after entry {after}"));
-    let start = common_entry(&inventory, log, survivor).ok_or_else(|| lacks(survivor.committed))?;
-    let (mut reader, mut reached) = (
-        PageReader::new(bucket, history, start, inventory.chain(start.0)),
-        start.0,
-    );
+    let position = LogPosition {
+        history,
+        log,
+        committed: survivor.committed,
+        last: survivor.last.0,
+    };
+    // A salvaged log may understate the term of its checkpoint.
+    let ((mut reached, _), mut reader) = position
+        .pages(bucket, survivor.is_damaged.then_some(survivor.applied))
+        .await?;
     while let Some(mut page) = reader.next().await? {
         page.records
             .retain(|record| log.term_at(record.index) != Some(record.term));
@@ -161,22 +164,52 @@ async fn extend(
     if reached < end { Err(lacks(reached)) } else { Ok(()) }
 }
 
-/// Returns a late entry that both logs have, and that does not precede the survivor's last committed one.
-fn common_entry(inventory: &Inventory, log: &Log, survivor: &Survivor) -> Option<(Index, Term)> {
-    let candidates = inventory.pages.iter().flat_map(|page| {
-        let indexes = [survivor.committed, survivor.last.0, page.previous(), page.last];
-        indexes
-            .into_iter()
-            .filter_map(|index| Some((index, page.term_at(index)?)))
-    });
-    // A salvaged log may understate the term of its checkpoint.
-    let matches = |(index, term): &(Index, Term)| {
-        log.term_at(*index) == Some(*term) || (survivor.is_damaged && *index == survivor.applied)
-    };
-    candidates
-        .filter(|(index, _)| *index >= survivor.committed)
-        .filter(matches)
-        .max()
+fn lacks(after: Index) -> Error {
+    Error::Incomplete(format!("the backup's log does not continue after entry {after}"))
+}
+
+/// The extent of a log that the backup may continue.
+#[derive(Clone, Copy)]
+pub(crate) struct LogPosition<'l> {
+    pub history: History,
+    pub log: &'l Log,
+    pub committed: Index,
+    pub last: Index,
+}
+
+impl LogPosition<'_> {
+    /// Returns a late entry that both logs have, and that does not precede the last committed one, with the pages after it.
+    /// The entry at `trusted` matches whatever its term.
+    async fn pages(self, bucket: &Bucket, trusted: Option<Index>) -> Result<((Index, Term), PageReader), Error> {
+        let pages = bucket.pages(self.history, self.committed).await?;
+        let inventory = Inventory::new(self.history, Vec::new(), pages);
+        let candidates = inventory.pages.iter().flat_map(|page| {
+            let indexes = [self.committed, self.last, page.previous(), page.last].into_iter();
+            indexes.filter_map(|index| Some((index, page.term_at(index)?)))
+        });
+        let matches =
+            |(index, term): &(Index, Term)| self.log.term_at(*index) == Some(*term) || Some(*index) == trusted;
+        let common = candidates.filter(|(index, _)| *index >= self.committed).filter(matches);
+        let start = common.max().ok_or_else(|| lacks(self.committed))?;
+        Ok((
+            start,
+            PageReader::new(bucket, self.history, start, inventory.chain(start.0)),
+        ))
+    }
+}
+
+/// Returns the last entry that a log shares with the backup, the backup's last index, and the pages in between. Returns `None`
+/// if the log has all of the backup's entries.
+pub(crate) async fn later_pages(
+    bucket: &Bucket,
+    position: LogPosition<'_>,
+) -> Result<Option<((Index, Term), Index, PageReader)>, Error> {
+    let (end, end_term) = bucket.newest(position.history).await?.end();
+    if end <= position.committed || position.log.term_at(end) == Some(end_term) {
+        return Ok(None);
+    }
+    let (start, pages) = position.pages(bucket, None).await?;
+    Ok(Some((start, end, pages)))
 }
 
 async fn append(log: &Log, node: NodeId, records: Vec<Record>) -> Result<(), Error> {

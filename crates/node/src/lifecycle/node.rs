@@ -82,6 +82,8 @@ pub struct Config {
     pub named: bool,
     /// Whether the node joins as a permanent learner.
     pub learner: bool,
+    /// Whether the node joins as a standby. Afterwards, the log records its role.
+    pub standby: bool,
     /// The applications that the node can run.
     pub registry: Registry,
     /// The size limit for the compiled modules in the data directory. If it is 0, modules are not cached on disk.

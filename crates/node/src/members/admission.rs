@@ -56,10 +56,7 @@ impl MembershipReconciler {
         if view.joint {
             // This joint configuration was left by a former leader, because this task completes each of its own changes
             // before starting the next.
-            if let Err(error) = self.group.finish_joint_change().await {
-                warn!(%error, "cannot finish the membership change yet");
-            }
-            return;
+            return self.finish_joint_change(&catalog).await;
         }
         // Remove learners whose node never joined and whose plan was aborted.
         let orphans = view.members.iter().filter(|member| !member.voter);
@@ -74,6 +71,18 @@ impl MembershipReconciler {
         match catalog.members_change() {
             Some((_, record, roster)) if record.stage == Stage::Switched => self.change(view, &catalog, roster).await,
             change => self.admit_nodes(view, &catalog, caught_up, change.is_some()).await,
+        }
+    }
+
+    async fn finish_joint_change(&self, catalog: &Catalog) {
+        let [before, after] = &self.group.voter_sets()[..] else {
+            return;
+        };
+        // A leader that became a learner would keep leading, so it must remove itself unless it can hand over.
+        let stays = after.contains(&self.group.node());
+        let retains = stays && stay_as_learners(catalog, &(before - after));
+        if let Err(error) = self.group.finish_joint_change(retains).await {
+            warn!(%error, "cannot finish the membership change yet");
         }
     }
 
@@ -160,12 +169,24 @@ impl MembershipReconciler {
                 }
                 started
             }
-            () => self.group.set_voters(voters).await,
+            () => {
+                self.group
+                    .set_voters(voters, stay_as_learners(catalog, &(&now - voters)))
+                    .await
+            }
         };
         match changed {
             Ok(()) => info!(?voters, "membership changed"),
             Err(error) => warn!(%error, "cannot change the membership yet"),
         }
+    }
+}
+
+/// Returns whether all of the `former` voters remain members. They then keep receiving entries without a gap.
+fn stay_as_learners(catalog: &Catalog, former: &BTreeSet<NodeId>) -> bool {
+    match catalog.members_change() {
+        Some(_) => former.is_subset(&catalog.cluster.members.options.demoted),
+        None => former.iter().all(|node| catalog.cluster.nodes.contains_key(node)),
     }
 }
 

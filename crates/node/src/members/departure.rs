@@ -3,19 +3,28 @@
 
 use crate::background::StateWatch;
 use crate::peer::Peers;
+use crate::peer::dismissal::Dismissed;
+use crate::raft::EraFence;
 use crate::state::lifecycle::Lifecycle;
 
-pub async fn run(mut watch: StateWatch, peers: Peers, lifecycle: Lifecycle) {
+pub async fn run(mut watch: StateWatch, peers: Peers, fence: EraFence, lifecycle: Lifecycle) {
     while watch.changed().await {
         let catalog = watch.catalog();
-        let removal = if catalog.was_removed(peers.node()) {
-            Some(catalog.removal_reason(peers.node()))
-        } else {
-            peers.dismissed()
-        };
-        if let Some(reason) = removal {
-            lifecycle.removed(&reason);
-            return;
+        if catalog.was_removed(peers.node()) {
+            return lifecycle.removed(&catalog.removal_reason(peers.node()));
         }
+        let mut dismissals = peers.take_dismissals();
+        dismissals.retain(|dismissed| dismissed.binds(fence.era()));
+        if let Some(dismissed) = dismissals.iter().max_by_key(|dismissed| dismissed.era) {
+            return obey(dismissed, &lifecycle);
+        }
+    }
+}
+
+/// Stops this node after a dismissal that binds it.
+pub fn obey(dismissed: &Dismissed, lifecycle: &Lifecycle) {
+    match &dismissed.supersession {
+        Some(notice) => lifecycle.superseded(notice),
+        None => lifecycle.removed(&dismissed.reason),
     }
 }

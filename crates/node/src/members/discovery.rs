@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use tracing::info;
 
+use super::departure;
 use crate::background::StateWatch;
-use crate::peer::frames::{Dismissed, Hello};
+use crate::peer::dismissal::Dismissed;
+use crate::peer::frames::Hello;
 use crate::peer::seed::Seed;
 use crate::peer::{Peers, address_book};
+use crate::raft::EraFence;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
 
@@ -19,7 +22,14 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks without a majority before discovery starts.
 const CHECKS_BEFORE_DISCOVERY: u32 = 3;
 
-pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lifecycle, join: Vec<String>) {
+pub async fn run(
+    watch: StateWatch,
+    clocks: Clocks,
+    peers: Peers,
+    fence: EraFence,
+    lifecycle: Lifecycle,
+    join: Vec<String>,
+) {
     let mut alone = 0;
     while watch.pause(DISCOVERY_INTERVAL).await {
         // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
@@ -27,13 +37,13 @@ pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lif
         let is_connected = !watch.catalog().voters.is_empty() && clocks.sees_majority();
         alone = if is_connected { 0 } else { alone + 1 };
         if alone > CHECKS_BEFORE_DISCOVERY {
-            discover(&peers, &lifecycle, &join).await;
+            discover(&peers, &fence, &lifecycle, &join).await;
         }
     }
 }
 
 /// Announces this node's address to every member that it can discover.
-async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: &[String]) {
+async fn discover(peers: &Peers, fence: &EraFence, lifecycle: &Lifecycle, join: &[String]) {
     let hello = Hello {
         peer_address: peers.own_address().to_owned(),
         level_max: peers.level_max(),
@@ -43,7 +53,8 @@ async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: &[String]) {
     for address in join {
         match expand(peers, address, &hello).await {
             Ok(expanded) => addresses.extend(expanded),
-            Err(Dismissed(reason)) => return lifecycle.removed(&reason),
+            Err(dismissed) if dismissed.binds(fence.era()) => return departure::obey(&dismissed, lifecycle),
+            Err(_) => {}
         }
     }
     addresses.extend(peers.address_book().into_values());
@@ -54,8 +65,8 @@ async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: &[String]) {
         }
         let response = match address_book::query(peers.environment(), &address, &hello).await {
             Ok(response) => response,
-            Err(error) => match Dismissed::of(&error) {
-                Some(reason) => return lifecycle.removed(&reason),
+            Err(error) => match Dismissed::of(&error).filter(|dismissed| dismissed.binds(fence.era())) {
+                Some(dismissed) => return departure::obey(&dismissed, lifecycle),
                 // A member that is down is asked again in the next round.
                 None => continue,
             },
@@ -80,7 +91,7 @@ async fn expand(peers: &Peers, address: &str, hello: &Hello) -> Result<Vec<Strin
             // Release 0.1.0 reports no addresses.
             Ok(response) if response.known.is_empty() => addresses.push(address.to_owned()),
             Ok(response) => addresses.extend(response.known.into_values()),
-            Err(error) => Dismissed::of(&error).map_or(Ok(()), |reason| Err(Dismissed(reason)))?,
+            Err(error) => Dismissed::of(&error).map_or(Ok(()), Err)?,
         }
     }
     Ok(addresses)

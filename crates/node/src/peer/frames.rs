@@ -13,6 +13,7 @@ use machine::log::codec::{self, Codec, Reader};
 use machine::{ClusterId, GroupId, LEVEL_MAX, Level, NodeId, record};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::dismissal::Dismissed;
 use super::empty_node::EmptyNode;
 use crate::limits::PEER_FRAME_BYTES_MAX;
 
@@ -88,6 +89,16 @@ pub enum Kind {
     SnapshotFileRead = 40,
     /// Reports that one of those files does not match its checksum, so that the receiver verifies its data.
     SnapshotDamaged = 41,
+    /// Requests the end of a standby's log, and whether it hears a leader. This and the next four kinds require level 5.
+    StandbySurvey = 45,
+    /// Requests a standby's promise of a new era.
+    StandbyPromise = 46,
+    /// Asks whether the receiver is still a candidate for a promotion.
+    StandbyAttempt = 47,
+    /// Passes a request for a promotion to the standby with the latest log.
+    StandbyPromote = 48,
+    /// Tells a node that a promotion has removed it, as a call or in response to its hello.
+    Superseded = 49,
     /// A successful response. In response to a hello, it contains an [`EmptyNode`].
     Response = 100,
     /// An error response, whose body is the message.
@@ -95,7 +106,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    const ALL: [Kind; 33] = [
+    const ALL: &[Kind] = &[
         Kind::Hello,
         Kind::Welcome,
         Kind::Refusal,
@@ -127,12 +138,17 @@ impl Kind {
         Kind::SnapshotFiles,
         Kind::SnapshotFileRead,
         Kind::SnapshotDamaged,
+        Kind::StandbySurvey,
+        Kind::StandbyPromise,
+        Kind::StandbyAttempt,
+        Kind::StandbyPromote,
+        Kind::Superseded,
         Kind::Response,
         Kind::Failed,
     ];
 
     fn of(number: u8) -> Option<Kind> {
-        Kind::ALL.into_iter().find(|kind| *kind as u8 == number)
+        Kind::ALL.iter().copied().find(|kind| *kind as u8 == number)
     }
 }
 
@@ -326,12 +342,6 @@ pub fn invalid(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
 
-/// The error for a handshake that the peer rejected because this node was removed from the cluster. It contains the
-/// reason.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{0}")]
-pub struct Dismissed(pub String);
-
 /// The reason that this node failed a peer's call. The caller receives only the message, in a [`Kind::Failed`] frame.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -340,14 +350,6 @@ pub struct CallFailure(String);
 impl CallFailure {
     pub fn new(reason: impl std::fmt::Display) -> CallFailure {
         CallFailure(reason.to_string())
-    }
-}
-
-impl Dismissed {
-    /// Returns the reason for the removal, if `error` wraps this error type.
-    pub fn of(error: &io::Error) -> Option<String> {
-        let dismissed = error.get_ref()?.downcast_ref::<Dismissed>()?;
-        Some(dismissed.0.clone())
     }
 }
 
@@ -380,7 +382,7 @@ pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Resul
     let reason = || String::from_utf8_lossy(&response.body).into_owned();
     match response.kind {
         Kind::Welcome => Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string())),
-        Kind::Dismissal => Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason()))),
+        Kind::Dismissal | Kind::Superseded => Err(Dismissed::error_of(&response)),
         Kind::Refusal if response.id == Starting::FRAME_ID => Err(io::Error::new(io::ErrorKind::InvalidData, Starting)),
         Kind::Refusal => Err(invalid(reason())),
         Kind::Response => match EmptyNode::from_bytes(&response.body) {

@@ -2,6 +2,7 @@
 
 pub mod address_book;
 pub mod caller;
+pub mod dismissal;
 pub mod empty_node;
 pub mod frames;
 pub mod handshake;
@@ -24,7 +25,8 @@ use parking_lot::Mutex;
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::state::applied_state::AppliedState;
-use frames::{Dismissed, Hello};
+use dismissal::Dismissed;
+use frames::Hello;
 
 /// Maximum number of addresses retained for a member that keeps announcing new ones.
 const ADDRESSES_MAX: usize = 8;
@@ -44,7 +46,7 @@ pub struct Peers {
     announced: Arc<Mutex<BTreeMap<NodeId, Vec<String>>>>,
     /// For each connected member, the highest level that it supports and its number of connections.
     levels: Arc<Mutex<BTreeMap<NodeId, (Level, usize)>>>,
-    dismissed: Arc<Mutex<Option<String>>>,
+    dismissed: Arc<Mutex<Vec<Dismissed>>>,
 }
 
 impl Peers {
@@ -77,6 +79,11 @@ impl Peers {
         catalog.was_removed(node).then(|| catalog.removal_reason(node))
     }
 
+    /// Returns the notice for `node`, if a promotion has removed it.
+    pub fn supersession(&self, node: NodeId) -> Option<machine::standby::Supersession> {
+        self.applied_state.catalog().supersession(node)
+    }
+
     /// Returns the index of the last digest comparison if `node` reported a digest for it, or 0 otherwise.
     pub fn compared(&self, node: NodeId) -> Index {
         let comparison = &self.applied_state.summary().comparison;
@@ -87,9 +94,9 @@ impl Peers {
         }
     }
 
-    /// Returns the reason for this node's removal, if a member reported one during a handshake.
-    pub fn dismissed(&self) -> Option<String> {
-        self.dismissed.lock().clone()
+    /// Returns the dismissals that this node has received in handshakes since the last call, one per era.
+    pub fn take_dismissals(&self) -> Vec<Dismissed> {
+        std::mem::take(&mut self.dismissed.lock())
     }
 
     /// Returns an error message if a certificate with `names` does not match the calling member. A joining node is
@@ -269,8 +276,10 @@ impl Peers {
         };
         let connected = connect(&self.environment, &address, &hello).await;
         let (stream, welcome) = connected.inspect_err(|error| {
-            if let Some(reason) = Dismissed::of(error) {
-                *self.dismissed.lock() = Some(reason);
+            if let Some(dismissed) = Dismissed::of(error) {
+                let mut received = self.dismissed.lock();
+                received.retain(|earlier| earlier.era != dismissed.era);
+                received.push(dismissed);
             }
         })?;
         if welcome.node != node {

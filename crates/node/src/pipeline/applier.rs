@@ -385,6 +385,10 @@ impl Applier {
                 Ok(Applied::Nothing)
             }
             CommittedPayload::Machine(payload) => {
+                // Only a promotion is written in the first term of a later era.
+                if term.0 > 0 && term == machine::standby::Era::of(term).first_term() {
+                    *self.applied_state.ends_before_promotion.lock() = machine.streams().clone();
+                }
                 let payload = payload.clone();
                 let output = self.apply_machine(shared, index, &payload)?;
                 if let Output::Replies(replies) = &output {

@@ -528,27 +528,27 @@ impl Group {
     /// # Errors
     /// See [`GroupError`].
     pub async fn promote(&self, node: NodeId) -> Result<(), GroupError> {
-        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([node.0])))
+        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([node.0])), false)
             .await
     }
 
-    async fn change_members(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), GroupError> {
+    async fn change_members(&self, change: ChangeMembers<u64, BasicNode>, retains: bool) -> Result<(), GroupError> {
         let seen = *self.raft.metrics().borrow_watched().membership_config.log_id();
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: seen,
         };
-        let changed = self.raft.change_membership_if(change, false, [unchanged]).await;
+        let changed = self.raft.change_membership_if(change, retains, [unchanged]).await;
         changed.map(drop).map_err(write_error)
     }
 
     /// Replaces the voters by joint consensus, unless the membership changes concurrently. Former voters that are not
-    /// in `voters` are removed from the group.
+    /// in `voters` become learners if `retains` is set, and are otherwise removed from the group.
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub async fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), GroupError> {
+    pub async fn set_voters(&self, voters: &BTreeSet<NodeId>, retains: bool) -> Result<(), GroupError> {
         let change = ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.0).collect());
-        self.change_members(change).await
+        self.change_members(change, retains).await
     }
 
     /// Like [`Group::set_voters`], but without a joint configuration. Only one voter may differ. openraft accepts the
@@ -603,7 +603,12 @@ impl Group {
     /// See [`GroupError`].
     pub async fn drop_learners(&self, learners: &BTreeSet<NodeId>) -> Result<(), GroupError> {
         let gone = learners.iter().map(|node| node.0).collect();
-        self.change_members(ChangeMembers::RemoveNodes(gone)).await
+        self.change_members(ChangeMembers::RemoveNodes(gone), false).await
+    }
+
+    /// Returns the highest level that this node's binary supports.
+    pub fn level_max(&self) -> machine::Level {
+        self.peers().level_max()
     }
 
     /// Returns this node's id.
@@ -611,13 +616,13 @@ impl Group {
         NodeId(*self.raft.node_id())
     }
 
-    /// Completes a membership change that a former leader left in a joint configuration.
+    /// Completes a membership change that a former leader left in a joint configuration. See [`Group::set_voters`].
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub async fn finish_joint_change(&self) -> Result<(), GroupError> {
+    pub async fn finish_joint_change(&self, retains: bool) -> Result<(), GroupError> {
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-        let changed = self.raft.change_membership(nothing, false).await;
+        let changed = self.raft.change_membership(nothing, retains).await;
         changed.map(drop).map_err(write_error)
     }
 

@@ -7,6 +7,8 @@
 mod append_timeout;
 mod codec;
 mod core_wait;
+mod era_fence;
+mod forced_log;
 mod group_watch;
 mod history_guard;
 mod leader_calls;
@@ -28,6 +30,8 @@ mod succession;
 
 pub(crate) use append_timeout::AppendTimeout;
 pub use codec::{Probed, decode_as_each, probed, term_probe};
+pub use era_fence::EraFence;
+pub use forced_log::{LogTail, record_of_members};
 pub use group::{
     Group, GroupError, GroupParts, MemberView, Members, Proposal, View, entry_of, is_alive, lone_voter_record,
     machine_record, members_of, members_record,

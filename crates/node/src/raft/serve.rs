@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tracing::debug;
 
 use super::codec::{self, AppendResponse};
+use super::era_fence::EraFence;
 use super::group::Group;
 use super::history_guard::HistoryGuard;
 use super::succession::Succession;
@@ -39,6 +40,7 @@ pub struct PeerService {
     disk_space: DiskSpace,
     succession: Succession,
     history: Arc<HistoryGuard>,
+    fence: EraFence,
 }
 
 impl PeerService {
@@ -49,6 +51,7 @@ impl PeerService {
         disk_space: DiskSpace,
         log: Log,
         applied_state: Arc<AppliedState>,
+        fence: EraFence,
     ) -> PeerService {
         let history = Arc::new(HistoryGuard {
             group: group.clone(),
@@ -64,7 +67,12 @@ impl PeerService {
             disk_space,
             succession,
             history,
+            fence,
         }
+    }
+
+    pub fn fence(&self) -> &EraFence {
+        &self.fence
     }
 
     /// Handles the end of a connection that `member` had opened.
@@ -108,6 +116,7 @@ impl PeerService {
         match kind {
             Kind::Append => {
                 let request = codec::decode_append(&body).map_err(CallFailure::new)?;
+                let _pass = self.fence.admit(request.vote)?;
                 self.admit(&request, body.len()).map_err(CallFailure::new)?;
                 self.group.record_heartbeat(request.vote);
                 let response = raft.append_entries(request).await.map_err(CallFailure::new)?;
@@ -121,6 +130,7 @@ impl PeerService {
                     let response = raft.pre_vote(request).await.map_err(CallFailure::new)?;
                     return Ok(codec::encode_vote_response(&response));
                 }
+                drop(self.fence.admit(request.vote)?);
                 self.may_vote()?;
                 if kind == Kind::PreVote && !self.group.allows_pre_votes() {
                     return Err(CallFailure::new("an election is in progress"));
@@ -143,6 +153,7 @@ impl PeerService {
             Kind::TransferLeader => {
                 self.may_vote()?;
                 let request = codec::decode_transfer(&body).map_err(CallFailure::new)?;
+                drop(self.fence.admit(*request.from_leader())?);
                 let response = raft.handle_transfer_leader(request).await.map_err(CallFailure::new)?;
                 let (node, accepted) = (self.group.node(), response.is_ok());
                 debug!(target: ELECTION, %node, accepted, "received a leadership transfer");
@@ -164,9 +175,13 @@ impl PeerService {
         mut write: impl AsyncWrite + Unpin + Send,
     ) -> io::Result<()> {
         let (requests, waiting) = mpsc::channel::<AppendEntriesRequest<Types>>(APPENDS_WAITING);
-        let waiting = futures::stream::unfold(waiting, |mut waiting| async move {
+        // openraft takes the next request only after it has queued the previous one, which ends that request's pass.
+        let state = (waiting, self.fence.clone(), None);
+        let waiting = futures::stream::unfold(state, |(mut waiting, fence, pass)| async move {
+            drop(pass);
             let next = waiting.recv().await?;
-            Some((next, waiting))
+            let pass = fence.admit(next.vote).ok()?;
+            Some((next, (waiting, fence, Some(pass))))
         });
         let mut responses = std::pin::pin!(self.group.handle().stream_append(waiting));
         let incoming = receive_appends(first, read, requests, self);
@@ -226,6 +241,8 @@ async fn receive_appends(
             return Err(invalid("received an unexpected kind of frame in an append stream"));
         }
         let request = codec::decode_append(&frame.body).map_err(|error| invalid(error.to_string()))?;
+        let refused = |error: CallFailure| io::Error::new(io::ErrorKind::PermissionDenied, error);
+        drop(service.fence.admit(request.vote).map_err(refused)?);
         service.admit(&request, frame.body.len())?;
         if requests.send(request).await.is_err() {
             return Ok(());

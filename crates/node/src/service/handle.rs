@@ -105,6 +105,7 @@ pub struct Handle {
     pub(crate) views: crate::pipeline::reads::views::Views,
     /// Calls to other systems.
     pub(crate) calls: Arc<crate::calls::Calls>,
+    pub(crate) promoter: crate::standby::promotion::Promoter,
 }
 
 impl Handle {
@@ -634,6 +635,13 @@ impl Streams for Handle {
 }
 
 impl Overview for Handle {
+    fn promote_standbys(
+        &self,
+        request: machine::PromotionRequest,
+    ) -> Pending<'_, Result<machine::PromotionReport, machine::PromotionError>> {
+        Box::pin(self.promoter.promote(request))
+    }
+
     fn assess_takeover(&self, plan: machine::PlanTakeover) -> Pending<'_, Result<Vec<Finding>, String>> {
         let environment = self.leader.environment();
         Box::pin(assessment::dry_run(environment, self.applied_state.catalog(), plan))

@@ -21,6 +21,7 @@ use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
 use crate::peer::report::ReportRequest;
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
+use crate::standby::promotion::Promoter;
 use crate::storage::applier_message::Depth;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::snapshots::{ChunkRequest, FileRequest};
@@ -44,6 +45,7 @@ pub struct PeerCallHandler {
     /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
     pub vitals: Arc<Vitals>,
+    pub promoter: Promoter,
 }
 
 impl PeerCallHandler {
@@ -117,6 +119,11 @@ impl PeerCallHandler {
             Kind::IsPaused => Ok(self.cluster.is_paused().to_bytes()),
             Kind::Clock => Ok(self.clock_and_report(caller, &body)),
             Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
+            Kind::StandbySurvey
+            | Kind::StandbyPromise
+            | Kind::StandbyAttempt
+            | Kind::StandbyPromote
+            | Kind::Superseded => self.promoter.handle_call(kind, &body).await,
             Kind::Hello
             | Kind::Welcome
             | Kind::Refusal
@@ -196,7 +203,7 @@ impl PeerCallHandler {
         Ok(TimedReply { reply, times })
     }
 
-    /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
+    /// Handles a join request: a registration, optionally followed by the flags `learner`, `named` and `standby`, and the zone.
     async fn handle_join(&self, body: &[u8], certified: &[String]) -> Result<Vec<u8>, CallFailure> {
         let mut reader = Reader::new(body);
         let register = RegisterNode::decode(&mut reader).map_err(CallFailure::new)?;
@@ -204,9 +211,21 @@ impl PeerCallHandler {
             0 => Ok(false),
             _ => bool::decode(&mut reader).map_err(CallFailure::new),
         };
-        let (learner, named) = (flag()?, flag()?);
+        let (learner, named, standby) = (flag()?, flag()?, flag()?);
+        let zone = (reader.left() > 0).then(|| String::decode(&mut reader));
+        let zone = zone.transpose().map_err(CallFailure::new)?;
         reader.end().map_err(CallFailure::new)?;
+        // A request with these fields falls back to an older form after a failure, but not after a refusal.
+        let is_extended = named || zone.is_some();
+        if zone.is_some() {
+            // This node may not have applied the entry that made the zone a standby zone.
+            self.cluster.fresh().await.ok();
+        }
         let catalog = self.cluster.catalog();
+        let standby_zone = zone.filter(|zone| standby || !learner && catalog.is_standby_zone(zone));
+        if let Some(reason) = standby_zone.as_ref().and_then(|zone| catalog.standby_refusal(zone)) {
+            return Ok(Proposed::Refused(reason).to_bytes());
+        }
         // Apply decides. This check only keeps the retries of an excluded node out of the log.
         if let Some(reason) = catalog.join_refusal(&register.name, certified) {
             return Ok(Proposed::Refused(reason).to_bytes());
@@ -218,18 +237,22 @@ impl PeerCallHandler {
         } else {
             Body::RegisterNode(register)
         };
-        match self.admit(registration, learner, named).await {
+        match self.admit(registration, learner, named, standby_zone).await {
             Ok(joined) => Ok(joined.to_bytes()),
-            // Return a refusal. The caller would take a failure to mean that `named` is not supported, and would retry
-            // without that flag.
-            Err(reason) if named => Ok(Proposed::Refused(reason.to_string()).to_bytes()),
+            Err(reason) if is_extended => Ok(Proposed::Refused(reason.to_string()).to_bytes()),
             Err(reason) => Err(reason),
         }
     }
 
     /// Registers a node and logs its flags. The flags must be in the log before the node learns its id. Otherwise the
     /// leader could promote it.
-    async fn admit(&self, registration: Body, learner: bool, named: bool) -> Result<Proposed, CallFailure> {
+    async fn admit(
+        &self,
+        registration: Body,
+        learner: bool,
+        named: bool,
+        standby_zone: Option<String>,
+    ) -> Result<Proposed, CallFailure> {
         let has_notes = self.cluster.catalog().has(Feature::Members);
         if learner && !has_notes {
             return Err(CallFailure::new(
@@ -242,6 +265,7 @@ impl PeerCallHandler {
             return Ok(joined);
         };
         let metadata = [
+            standby_zone.map(|zone| MemberUpdate::Standby { zone }),
             learner.then_some(MemberUpdate::Learner { stays: true }),
             (named && has_notes).then_some(MemberUpdate::Named),
         ];

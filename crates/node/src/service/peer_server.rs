@@ -10,15 +10,16 @@ use environment::metrics::LogThrottle;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
 use futures::future::{Either, select};
 use machine::log::codec::{Codec, Reader};
-use machine::{ClusterId, Level, NodeId, RegisterNode};
+use machine::{ClusterId, Feature, Level, NodeId, RegisterNode};
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
 
 use super::peer_calls::PeerCallHandler;
 use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
 use crate::peer::Peers;
-use crate::peer::frames::invalid;
+use crate::peer::dismissal::Dismissed;
 use crate::peer::frames::{self, Frame, Hello, Kind, VERSION_MAX, VERSION_MIN, Welcome};
+use crate::peer::frames::{CallFailure, invalid};
 use crate::peer::handshake::{read_hello, refuse};
 use crate::raft::PeerService;
 use crate::state::applied_state::AppliedState;
@@ -89,8 +90,11 @@ impl Server {
     }
 
     fn log_connection_error(&self, from: SocketAddr, error: &io::Error, throttle: &LogThrottle) {
-        if error.kind() == io::ErrorKind::StorageFull {
-            // The leader retries continuously, and a full disk is logged where it is detected.
+        if matches!(
+            error.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::PermissionDenied
+        ) {
+            // The leader retries continuously, and a full disk or a promise is logged where it occurs.
             debug!(%from, %error, "a connection on the peer port ended");
         } else if let Some(also) = throttle.happened(self.peers.environment().clock.now()) {
             warn!(%from, %error, also_since_the_last_line = also, "a connection on the peer port ended");
@@ -133,6 +137,10 @@ impl Server {
             refuse(&mut stream, Kind::Refusal, CERTIFICATE_REJECTED).await?;
             return Err(invalid(&refusal));
         }
+        if let Some(dismissed) = self.dismissal(&hello) {
+            frames::write(&mut stream, &dismissed.to_frame()).await?;
+            return Err(invalid(&dismissed.reason));
+        }
         if let Some((kind, refusal)) = self.refusal(&hello) {
             refuse(&mut stream, kind, &refusal).await?;
             return Err(invalid(&refusal));
@@ -144,6 +152,33 @@ impl Server {
         };
         frames::write(&mut stream, &Frame::new(Kind::Welcome, 0, welcome.to_bytes())).await?;
         Ok((stream, ConnectedPeer { hello, names }))
+    }
+
+    /// Returns the response to a former member, unless it runs the first release, which knows only a refusal.
+    fn dismissal(&self, hello: &Hello) -> Option<Dismissed> {
+        let reason = self.peers.removal_reason(hello.node);
+        let reason = reason.filter(|_| hello.cluster == self.peers.cluster() && hello.level_max > Level(1))?;
+        let notice = self.peers.supersession(hello.node);
+        Some(match notice.filter(|_| hello.level_max >= Feature::Standbys.level()) {
+            Some(notice) => Dismissed::superseded(notice),
+            None => Dismissed {
+                reason,
+                era: self.raft.fence().era(),
+                supersession: None,
+            },
+        })
+    }
+
+    /// Returns whether a call would let one of the old voters learn a term of a promotion that is not committed yet, or would
+    /// replace this standby's log.
+    fn is_fenced(&self, caller: NodeId, kind: Kind) -> bool {
+        if !matches!(kind, Kind::PreVote | Kind::LogEnd | Kind::SnapshotOffer) {
+            return false;
+        }
+        let catalog = self.stop.catalog();
+        let is_outsider = catalog.cluster.nodes.contains_key(&caller) && !catalog.is_with_standbys(caller);
+        let is_pending = self.raft.fence().era() > self.calls.promoter.applied_era();
+        is_outsider && is_pending && catalog.is_standby(self.peers.node())
     }
 
     fn refusal(&self, hello: &Hello) -> Option<(Kind, String)> {
@@ -158,13 +193,7 @@ impl Server {
         if hello.cluster == self.peers.cluster()
             && let Some(reason) = self.peers.removal_reason(hello.node)
         {
-            // The first release does not support `Kind::Dismissal`.
-            let kind = if hello.level_max > Level(1) {
-                Kind::Dismissal
-            } else {
-                Kind::Refusal
-            };
-            return Some((kind, reason));
+            return Some((Kind::Refusal, reason));
         }
         // A node that is about to join has no cluster yet.
         let is_foreign = hello.cluster != ClusterId(0) && hello.cluster != self.peers.cluster();
@@ -229,6 +258,7 @@ impl Server {
 
     async fn dispatch(&self, caller: NodeId, certified: &[String], frame: Frame) -> Frame {
         let responded = match frame.kind {
+            kind if self.is_fenced(caller, kind) => Err(CallFailure::new("this standby is being promoted")),
             Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => {
                 self.raft.handle_call(frame.kind, frame.body).await
             }

@@ -128,6 +128,8 @@ pub struct AppliedState {
     /// The reason why raising the level would stop a member's writes, if it would.
     pub level_warning: Mutex<Option<String>>,
     pub partition_waits: PartitionWaits,
+    /// The next offset of each stream before the last promotion that this process has applied.
+    pub ends_before_promotion: Mutex<BTreeMap<String, machine::Offset>>,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,

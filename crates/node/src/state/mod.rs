@@ -9,6 +9,7 @@ pub(crate) mod lifecycle;
 mod partition_waits;
 pub(crate) mod pending_digest;
 pub(crate) mod progress;
+pub(crate) mod promises;
 pub(crate) mod quarantine;
 pub(crate) mod rounds;
 pub(crate) mod shared_state;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use environment::Disk;
+use machine::standby::Era;
 use machine::{Index, Term};
 use parking_lot::Mutex;
 use store::format::terms;
@@ -29,9 +30,10 @@ pub fn are_incompatible(one: Position, other: Position) -> bool {
     (one.1 < other.1 && one.0 >= other.0) || (other.1 < one.1 && other.0 >= one.0)
 }
 
-/// Returns whether a recovery separates the entries. The operator has then chosen the later history.
+/// Returns whether a recovery separates the entries. The operator has then chosen the later history. That is not so after a
+/// promotion, which never saw the log of an unreachable standby.
 pub fn spans_recovery(one: Position, other: Position) -> bool {
-    one.1.0.abs_diff(other.1.0) >= SKIPPED_TERMS
+    one.1.0.abs_diff(other.1.0) >= SKIPPED_TERMS && Era::of(one.1) == Era::of(other.1)
 }
 
 /// Returns whether `entry` would replace an entry of `log` at or before `committed`.

@@ -228,10 +228,10 @@ impl Maintenance {
         let is_planned = catalog
             .members_change()
             .is_some_and(|(_, _, roster)| roster.after.contains(&node));
-        catalog.member_attributes(node).learner
+        (catalog.member_attributes(node).learner || catalog.is_standby(node))
             && !is_planned
             && !catalog.voters.contains(&node)
-            && catalog.members_with_same_name(node).count() <= 1
+            && (catalog.is_standby(node) || catalog.members_with_same_name(node).count() <= 1)
     }
 
     /// Lets an idle applier write a checkpoint that has become due.

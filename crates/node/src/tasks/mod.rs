@@ -45,6 +45,7 @@ use crate::migration::{availability, ownership, rollback};
 use crate::peer::Peers;
 use crate::security::{certificate_report, tls};
 use crate::service::handle::Handle;
+use crate::standby::supersession_task;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
@@ -90,7 +91,15 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 
     spawn(node, "discovery", move |node| {
         let join = config.join.clone();
-        discovery::run(watch(node), node.clocks.clone(), peers(node), lifecycle(node), join)
+        let fence = node.promoter.fence.clone();
+        discovery::run(
+            watch(node),
+            node.clocks.clone(),
+            peers(node),
+            fence,
+            lifecycle(node),
+            join,
+        )
     });
     spawn(node, "duplicate detection", |node| {
         duplicate_detection::run(watch(node), peers(node))
@@ -99,7 +108,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
         availability::run(watch(node), node.clone())
     });
     spawn(node, "departure", |node| {
-        departure::run(watch(node), peers(node), lifecycle(node))
+        departure::run(watch(node), peers(node), node.promoter.fence.clone(), lifecycle(node))
     });
     spawn(node, "attributes", move |node| {
         attributes::run(watch(node), proposer(node), config.attributes.clone())
@@ -121,6 +130,15 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     spawn_worker(node, "digest reads", |node| {
         digest_reads::run(watch(node), lifecycle(node))
     });
+    start_promotion_tasks(node);
+}
+
+fn start_promotion_tasks(node: &Arc<Handle>) {
+    spawn(node, "promises", |node| {
+        node.promoter.clone().review_promises(watch(node))
+    });
+    let (state, peers) = (watch(node), peers(node));
+    spawn_on_leader(node, "supersession", move || supersession_task::run(state, peers));
 }
 
 fn start_health_tasks(node: &Arc<Handle>) {

@@ -280,6 +280,7 @@ impl World {
             named: join.is_some() && !self.exists(&self.data(name)),
             // Few tests need a learner, so the name selects it.
             learner: name.starts_with("learner"),
+            standby: false,
             registry,
             level_max: machine::LEVEL_MAX,
             log: self.log,

@@ -20,7 +20,9 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     (
         "Cluster administration",
-        &["status", "doctor", "members", "settings", "roll", "level", "migrate"],
+        &[
+            "status", "doctor", "members", "standby", "settings", "roll", "level", "migrate",
+        ],
     ),
     (
         "Backup and recovery",

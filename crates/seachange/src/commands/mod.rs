@@ -19,6 +19,7 @@ pub mod migration;
 mod project;
 pub mod security;
 pub mod serve;
+pub mod standby;
 pub mod storage;
 pub mod streams;
 pub mod tables;
@@ -168,6 +169,9 @@ pub enum Command {
     /// Add, remove and replace members, and transfer leadership
     #[command(subcommand, after_help = "Example:\n  seachange members list")]
     Members(members::Command),
+    /// Show the standbys, switch over to them, or promote them after a disaster
+    #[command(subcommand, after_help = "Example:\n  seachange standby switch --zone west")]
+    Standby(standby::Command),
     /// Migrate data from a running cluster
     #[command(subcommand, after_help = "Example:\n  seachange migrate show")]
     Migrate(migration::Command),
@@ -275,6 +279,7 @@ impl Arguments {
             Command::Entry(command) => command.run(environment).await,
             Command::Level(command) => command.run(environment).await,
             Command::Members(command) => command.run(environment).await,
+            Command::Standby(command) => command.run(environment).await,
             Command::Migrate(command) => command.run(&self.credentials, environment).await,
             Command::Cert(command) => command.run(&environment),
             Command::Context(command) => command.run(&self.credentials),

@@ -13,6 +13,8 @@ settings! {
         bootstrap: Switch.default_value("false") => bootstrap: bool = value;
         /// If the data directory belongs to a removed member, set its data aside and join as a new member
         reuse_removed: Switch.default_value("false") => reuse_removed: bool = value;
+        /// Join as a standby in --zone: a learner that becomes a voter only in a switchover or a promotion
+        standby: Switch.default_value("false") => standby: bool = value;
     }
     derived {
         /// The addresses of `--join` after the first. The released [`Config::join`] can hold only one.
@@ -29,7 +31,11 @@ impl Founding {
 
     /// Returns a flag that is set although it requires `--join`, which is not.
     pub fn flag_without_join(&self, config: &Config) -> Option<&'static str> {
-        let flags = [("--bootstrap", self.bootstrap), ("--reuse-removed", self.reuse_removed)];
+        let flags = [
+            ("--bootstrap", self.bootstrap),
+            ("--reuse-removed", self.reuse_removed),
+            ("--standby", self.standby),
+        ];
         let (flag, _) = flags.into_iter().find(|(_, is_set)| *is_set && config.join.is_none())?;
         Some(flag)
     }

@@ -46,26 +46,38 @@ pub async fn register(
     nonce: u64,
 ) -> Result<NodeId, CallFailure> {
     let register = config.registration(nonce);
-    let send = async |flags: &[bool]| {
+    let send = async |flags: &[bool], zone: Option<&String>| {
         let (mut stream, welcome) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
         if welcome.cluster != cluster {
             return Err(CallFailure::new("the address now belongs to another cluster"));
         }
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
+        zone.into_iter().for_each(|zone| zone.encode(&mut body));
         exchange(environment, &mut stream, Kind::Join, body).await
     };
     // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces
     // a lost member of the same name only if its name was set explicitly.
+    let named = config.named && config.name == UNNAMED;
     let mut response = None;
-    if config.named && config.name == UNNAMED {
+    if config.standby || !config.zone.is_empty() {
+        // The zone decides whether the node becomes a standby. Releases before 0.5.0 reject a request that has it.
+        let reply = send(&[config.learner, named, config.standby], Some(&config.zone)).await?;
+        response = Some(reply).filter(|reply| reply.kind == Kind::Response);
+        if response.is_none() && config.standby {
+            return Err(CallFailure::new(
+                "the member's release has no standbys: upgrade the cluster to level 5 first",
+            ));
+        }
+    }
+    if named && response.is_none() {
         // Releases before 0.3.0 reject a request with the `named` flag. It is then sent again without the flag.
-        response = Some(send(&[config.learner, true]).await?).filter(|reply| reply.kind == Kind::Response);
+        response = Some(send(&[config.learner, true], None).await?).filter(|reply| reply.kind == Kind::Response);
     }
     let reply = match response {
         Some(response) => response,
-        None if config.learner => send(&[true]).await?,
-        None => send(&[]).await?,
+        None if config.learner => send(&[true], None).await?,
+        None => send(&[], None).await?,
     };
     match Proposed::from_bytes(&body_of(reply)?).map_err(CallFailure::new)? {
         Proposed::Registered(node) => Ok(node),

@@ -21,8 +21,8 @@ use store::streams::StreamReader;
 use super::node::{Config, Node, StartError};
 use super::supervision::{self, STOP_TIME_MAX};
 use crate::apps::module_cache::{CacheLimits, ModuleCache};
-use crate::backup::pause;
 use crate::backup::upload::BackupProgress;
+use crate::backup::{Bucket, pause};
 use crate::health::Vitals;
 use crate::limits::{CHECKPOINT_APPLYING, DIRTY_CHECKPOINTS_MAX};
 use crate::members::fitness::Fitness;
@@ -36,11 +36,12 @@ use crate::pipeline::observed_host::ObservedHost;
 use crate::pipeline::prefetch::Prefetcher;
 use crate::pipeline::reads::views::Views;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
-use crate::raft::{Group, GroupParts, GroupWatch, LeaderCalls, PeerService, Queue};
+use crate::raft::{EraFence, Group, GroupParts, GroupWatch, LeaderCalls, PeerService, Queue};
 use crate::service::handle::Handle;
 use crate::service::metrics_page::Observed;
 use crate::service::peer_calls::PeerCallHandler;
 use crate::service::peer_server::Server;
+use crate::standby::promotion::Promoter;
 use crate::state::applied_state::{AppliedState, AppliedSummary};
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::{Lifecycle, unusable};
@@ -173,6 +174,7 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
             handle.disk_space.clone(),
             handle.log.clone(),
             handle.applied_state.clone(),
+            handle.promoter.fence.clone(),
         ),
         calls: Arc::new(PeerCallHandler {
             cluster: handle.clone(),
@@ -184,6 +186,7 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
             followers: handle.followers.clone(),
             fitness: handle.fitness.clone(),
             vitals: handle.vitals.clone(),
+            promoter: handle.promoter.clone(),
         }),
         stop: handle.applied_state.clone(),
     }
@@ -372,6 +375,7 @@ fn start_handle(
         draining: Default::default(),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
+        promoter: promoter(config, environment, applying, applied_state),
         backup: (config.backup.as_ref()).map(|options| {
             Arc::new(BackupProgress::new(
                 options.destination.clone(),
@@ -379,6 +383,26 @@ fn start_handle(
             ))
         }),
     })
+}
+
+fn promoter(
+    config: &Config,
+    environment: &Environment,
+    applying: &Applying,
+    applied_state: &Arc<AppliedState>,
+) -> Promoter {
+    let bucket = |options: &crate::backup::Options| Bucket::new(environment, options.store.clone()).with_retries();
+    Promoter {
+        environment: environment.clone(),
+        group: applying.group.clone(),
+        fence: EraFence::new(applying.group.clone(), applying.maintenance.lifecycle().clone()),
+        log: applying.log.clone(),
+        streams: applying.streams.clone(),
+        applied_state: applied_state.clone(),
+        maintenance: applying.maintenance.clone(),
+        bucket: config.backup.as_ref().map(bucket),
+        attempt: Arc::default(),
+    }
 }
 
 fn vitals(applying: &Applying, applied_state: &Arc<AppliedState>, disk_space: &DiskSpace) -> Arc<Vitals> {

@@ -19,7 +19,8 @@ use crate::lifecycle::node::{Config, StartError, Wait};
 use crate::limits::REBUILD_RETRY;
 use crate::members::recovery;
 use crate::peer;
-use crate::peer::frames::{Dismissed, Hello};
+use crate::peer::dismissal::Dismissed;
+use crate::peer::frames::Hello;
 use crate::peer::startup_listener::StartupListener;
 use crate::state::lifecycle::{
     CONFLICT_FILE, is_rebuild_ordered, removal, report_log_damage, request_log_repair, unrepairable,
@@ -232,8 +233,13 @@ impl Repairs<'_> {
             self.context.environment.sleep(REBUILD_RETRY).await;
             for address in self.context.peers() {
                 let called = peer::connect(self.context.environment, &address, &self.hello()).await;
-                if let Some(reason) = called.err().and_then(|error| Dismissed::of(&error)) {
-                    return reason;
+                let dismissed = called.err().and_then(|error| Dismissed::of(&error));
+                let lifecycle = self.context.lifecycle;
+                if let Some(dismissed) = dismissed.filter(|dismissed| dismissed.binds(lifecycle.promises().era())) {
+                    if let Some(notice) = &dismissed.supersession {
+                        lifecycle.superseded(notice);
+                    }
+                    return dismissed.reason;
                 }
             }
         }

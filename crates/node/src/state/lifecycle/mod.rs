@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use store::format::metadata::{self, NodeMetadata, Repair};
 use tracing::{error, info};
 
+use super::promises::Promises;
 use crate::limits::DISK_START_BYTES_MIN;
 
 /// The name of the file that describes a conflict with the cluster's history. While it exists, the node changes no data.
@@ -57,6 +58,7 @@ struct Shared {
     disk: Arc<dyn Disk>,
     data: PathBuf,
     metadata: Mutex<NodeMetadata>,
+    promises: Promises,
     /// Held while the metadata is written, so that readers of `metadata` never wait for the disk.
     writing: Mutex<()>,
     /// Free disk space in bytes at the last check.
@@ -76,6 +78,7 @@ impl Lifecycle {
         let metadata = metadata::read(&*disk, data)?;
         let (exit_reasons, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
+            promises: Promises::read(disk.clone(), data)?,
             disk,
             data: data.to_owned(),
             metadata: Mutex::new(metadata),
@@ -124,6 +127,10 @@ impl Lifecycle {
         metadata::write(&*self.0.disk, &self.0.data, &changed)?;
         *self.0.metadata.lock() = changed;
         Ok(())
+    }
+
+    pub fn promises(&self) -> &Promises {
+        &self.0.promises
     }
 
     /// Returns the directory of a state generation.

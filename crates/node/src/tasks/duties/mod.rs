@@ -28,6 +28,7 @@ use crate::metrics::debug_log::CHANGE;
 use crate::migration::{deadline_duty, digest_duty, fence_duty};
 use crate::peer::Peers;
 use crate::raft::Group;
+use crate::standby::counting_duty;
 use crate::state::clocks::Clocks;
 use crate::streams::retention::Trims;
 
@@ -42,6 +43,7 @@ pub fn all(environment: Environment, trims: Trims, scrub_interval: Duration, sta
         Box::new(rehearsal_duty::Rehearsals::default()),
         Box::new(levels::Levels::default()),
         Box::new(replacement_duty::Members::default()),
+        Box::new(counting_duty::Counting::default()),
         Box::new(garbage_collection::GarbageCollection::default()),
         Box::new(compaction::Cleaner::default()),
         Box::new(digest_duty::DigestBackfills),

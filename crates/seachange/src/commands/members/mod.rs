@@ -1,6 +1,6 @@
 //! `seachange members`: shows and changes the cluster's members, voters and leader.
 
-mod fault_tolerance;
+pub(super) mod fault_tolerance;
 pub mod recover;
 pub mod roll;
 
@@ -528,7 +528,7 @@ fn summarize(members: &[Member], request: &MembersRequest) -> String {
 }
 
 /// Waits for a change to end, and returns it. After a timeout, returns its current state.
-async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
+pub(super) async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
     let waiter = Waiter::local_change(admin, environment, id).await;
     let mut polls = 0;
     loop {

@@ -1,0 +1,74 @@
+//! Keeps the Raft requests of an earlier [`Era`] from openraft.
+//!
+//! openraft would respond with its own term. The old voters would then adopt that term, and could elect a leader that
+//! overwrites the promoted log.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use machine::Term;
+use machine::standby::Era;
+
+use super::group::Group;
+use super::types::Vote;
+use crate::peer::frames::CallFailure;
+use crate::state::lifecycle::Lifecycle;
+
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+#[derive(Clone)]
+pub struct EraFence {
+    group: Group,
+    lifecycle: Lifecycle,
+    /// The number of requests that have passed the fence, and may not have reached openraft's core.
+    passing: Arc<AtomicUsize>,
+}
+
+/// The right to hand one request to openraft.
+pub(super) struct Pass(Arc<AtomicUsize>);
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl EraFence {
+    pub fn new(group: Group, lifecycle: Lifecycle) -> EraFence {
+        EraFence {
+            group,
+            lifecycle,
+            passing: Arc::default(),
+        }
+    }
+
+    /// Returns the highest era that this node has promised or entered.
+    pub fn era(&self) -> Era {
+        self.lifecycle.promises().era().max(self.entered())
+    }
+
+    /// Returns the era of this node's Raft term.
+    pub fn entered(&self) -> Era {
+        Era::of(Term(self.group.vote().leader_id.term))
+    }
+
+    pub(super) fn admit(&self, sender: Vote) -> Result<Pass, CallFailure> {
+        // Count first. A promise that this check misses then waits for the pass.
+        self.passing.fetch_add(1, Ordering::SeqCst);
+        let pass = Pass(self.passing.clone());
+        if Era::of(Term(sender.leader_id.term)) < self.era() {
+            return Err(CallFailure::new(
+                "this node takes part in a promotion of the standbys, and no longer follows the previous voters",
+            ));
+        }
+        Ok(pass)
+    }
+
+    /// Waits until every request that was admitted before a promise is in openraft's queue.
+    pub async fn drain(&self) {
+        while self.passing.load(Ordering::SeqCst) > 0 {
+            self.group.peers().environment().sleep(DRAIN_POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! `seachange standby`: shows the standbys, and makes them the voters.
+
+mod promote;
+mod switch;
+
+use environment::Environment;
+
+/// The subcommands of `standby`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Exchange the voters and the standbys, without losing anything; the same command switches back
+    #[command(
+        alias = "switchover",
+        after_help = "Example:\n  seachange standby switch --zone west"
+    )]
+    Switch(switch::Arguments),
+    /// Make the standbys the voters after the voters have been lost
+    #[command(after_help = "Example:\n  seachange standby promote --at west-1:7070 --dry-run\n  \
+        seachange standby promote --at west-1:7070 --destroyed east")]
+    Promote(promote::Arguments),
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Switch(arguments) => arguments.run(&environment).await,
+            Command::Promote(arguments) => arguments.run(&environment).await,
+        }
+    }
+}
