@@ -79,6 +79,7 @@ async fn start(directory: &Path) -> Node {
         zone: String::new(),
         named: false,
         learner: false,
+        standby: false,
         registry: host::Registry::new(Vec::new()),
         level_max: machine::LEVEL_MAX,
         log: store::log::LogOptions {
