@@ -24,6 +24,7 @@ mod replay;
 mod safeguards;
 mod simulation;
 mod snapshots;
+mod standby;
 mod streams;
 mod supervision;
 mod tasks;

@@ -93,6 +93,8 @@ type WrapBackend = dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync;
 /// The environment and data directories of one test's nodes.
 pub struct World {
     pub environment: Environment,
+    /// The machine whose address the nodes use.
+    pub host: sim_world::Host,
     /// `None` if the disk is simulated.
     directory: Option<TempDir>,
     pub maintenance: MaintenanceOptions,
@@ -138,6 +140,7 @@ impl World {
         log.with_test_writer().try_init().ok();
         World {
             environment: with_current(Clone::clone),
+            host: HOST,
             directory: None,
             maintenance: MaintenanceOptions::default(),
             log: LogOptions {
@@ -240,7 +243,11 @@ impl World {
         if let Some(port) = &self.real_port {
             return Box::new(port.clone());
         }
-        let unused = || HOST.address(self.next_port.fetch_add(1, Ordering::Relaxed)).to_string();
+        let unused = || {
+            self.host
+                .address(self.next_port.fetch_add(1, Ordering::Relaxed))
+                .to_string()
+        };
         let address = self
             .addresses
             .lock()
