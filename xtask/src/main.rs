@@ -76,6 +76,7 @@ usage: cargo xtask TASK
                 growth idle measures the cost of idle groups, partitions, consumers, tokens, roles and watchers
                 peers and growth measure an optimized build or the binary in SEACHANGE, beside the latest release
                 (--baseline BINARY: beside that binary instead; --no-baseline: alone; --release: in the release profile)
+  regions       measure the cost and the lag of standbys, a switchover and a promotion (requires root)
   reverts       measure the cost of lossless reverts beside the latest release (--help lists the flags)";
 
 fn main() -> ExitCode {
@@ -122,6 +123,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "dist-test" => dist::test::run(&root, rest),
         "bench-build" => peers::build(&root, rest),
         "peers" => peers::run(&root, rest),
+        "regions" => peers::regions(&root, rest),
         "reverts" => peers::reverts(&root, rest),
         "growth" => peers::growth(&root, rest),
         "help" | "--help" | "-h" => {

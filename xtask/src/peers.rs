@@ -56,6 +56,18 @@ pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     run_checked(bench.arg("--etcd").arg(root.join(ETCD)), "the benchmark")
 }
 
+/// Measures standbys in another region. It builds Seachange unless `SEACHANGE` names a binary.
+pub fn regions(root: &Path, flags: &[String]) -> anyhow::Result<()> {
+    let binary = current_binary(root, flags)?;
+    let mut bench = Command::new("unshare");
+    bench
+        .args(["--net", "python3", "-B"])
+        .arg(root.join("bench/regions/main.py"));
+    bench.env("PYTHONPATH", root.join("testing"));
+    bench.arg("--seachange").arg(binary).args(forwarded(flags));
+    run_checked(&mut bench, "the benchmark")
+}
+
 /// Measures the cost of lossless reverts. It builds the binaries that `flags` do not name.
 pub fn reverts(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     install_node_tools(root)?;

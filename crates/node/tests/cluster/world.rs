@@ -315,7 +315,12 @@ impl World {
             }
             open_state(directory).map(&*wrap_backend)
         };
-        let node = Node::start(config, self.environment.clone(), backend, listener).await?;
+        // Raft reads the current environment's clock, and the test may run on another machine.
+        let mut starting = std::pin::pin!(Node::start(config, self.environment.clone(), backend, listener));
+        let poll = |context: &mut std::task::Context<'_>| {
+            environment::enter(&self.environment, || starting.as_mut().poll(context))
+        };
+        let node = std::future::poll_fn(poll).await?;
         Ok(Member {
             cluster: node.cluster(),
             node,

@@ -43,6 +43,9 @@ pub struct WriteArguments {
     /// Number of commands that are sent in one write and awaited together
     #[arg(long, default_value_t = 1, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub batch: u32,
+    /// Maximum number of commands per second [default: no limit]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(100..))]
+    pub rate: Option<u32>,
     /// Size of each command in bytes
     #[arg(long, default_value_t = 256, value_name = "B", value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
     pub bytes: u32,
@@ -199,7 +202,7 @@ impl WriteArguments {
             length: Duration::from_secs(self.seconds.into()),
             tls: self.tls,
         };
-        let measured = bench::write(&plan, &self.at, environment).await?;
+        let measured = bench::write_paced(&plan, self.rate, &self.at, environment).await?;
         output::json_or_line(self.json, &measured, measured.text())
     }
 }

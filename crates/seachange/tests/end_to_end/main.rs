@@ -59,6 +59,7 @@ mod served;
 mod settings;
 mod signed;
 mod stacked_releases;
+mod standby;
 mod steps;
 mod switch;
 mod tables;

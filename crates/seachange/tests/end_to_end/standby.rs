@@ -57,7 +57,10 @@ impl Load {
 
     async fn progress(&self) {
         let goal = self.0.lock().acknowledged.len() + 20;
-        until(&real::environment(), "commands", || self.0.lock().acknowledged.len() >= goal).await;
+        until(&real::environment(), "commands", || {
+            self.0.lock().acknowledged.len() >= goal
+        })
+        .await;
     }
 
     async fn stop(self) -> Accounts {
@@ -80,7 +83,8 @@ async fn await_standbys(admin: &AuthenticatedCli, names: [&str; 3]) {
         let result = admin.run(&["standby", "status", "--json"]);
         let status: Value = serde_json::from_str(&result.out).map_err(|_| format!("{result:?}"))?;
         let standbys = status["standbys"].as_array().into_iter().flatten();
-        let is_ready = |it: &&Value| it["counted"] == true && it["reachable"] == true && it["obstacles"] == json_of("[]");
+        let is_ready =
+            |it: &&Value| it["counted"] == true && it["reachable"] == true && it["obstacles"] == json_of("[]");
         let ready: BTreeSet<_> = standbys.filter(is_ready).filter_map(|it| it["name"].as_str()).collect();
         (ready == names.into()).then_some(()).ok_or(result.out.clone())
     })
@@ -98,8 +102,19 @@ async fn start(certificates: &Certificates) -> (LocalCluster, AuthenticatedCli) 
     for name in ["d", "e", "f"] {
         certificates.make(&["create-node", name, "--host", "127.0.0.1"]);
         let certificate = certificates.text(&format!("{name}.crt"));
-        let flags = ["--ca", &ca, "--certificate", &certificate, "--standby", "--zone", "west"];
-        cluster.add(program(), &[&flags[..], &SMALL_SEGMENTS].concat()).await.unwrap();
+        let flags = [
+            "--ca",
+            &ca,
+            "--certificate",
+            &certificate,
+            "--standby",
+            "--zone",
+            "west",
+        ];
+        cluster
+            .add(program(), &[&flags[..], &SMALL_SEGMENTS].concat())
+            .await
+            .unwrap();
     }
     let (ca, token) = (certificates.path("ca.crt"), certificates.path("admin"));
     let admin = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
@@ -114,7 +129,10 @@ fn lost_accounts(cluster: &LocalCluster, admin: &AuthenticatedCli) -> BTreeSet<S
         let data = cluster.nodes()[node].data().display().to_string();
         for record in admin.ok(&["standby", "lost", "--data", &data]).lines().map(json_of) {
             if record["type"] == "command" && record["outcome"] == "applied" {
-                assert_eq!((&record["principal"], &record["reply"]["balance"]), (&"shop".into(), &1.into()));
+                assert_eq!(
+                    (&record["principal"], &record["reply"]["balance"]),
+                    (&"shop".into(), &1.into())
+                );
                 accounts.insert(record["payload"]["id"].as_str().unwrap().to_owned());
             }
         }
@@ -146,7 +164,10 @@ async fn lost_region_is_replaced_and_returns() {
     admin.fails(&promote[..2], "--destroyed east");
     let preview = admin.json(&[&promote[..], &["--dry-run"]].concat());
     let report = admin.json(&promote);
-    assert_eq!((&report["epoch"], &report["voters"]), (&2.into(), &json_of(r#"["d","e","f"]"#)));
+    assert_eq!(
+        (&report["epoch"], &report["voters"]),
+        (&2.into(), &json_of(r#"["d","e","f"]"#))
+    );
     assert_eq!(report["complete_index"], preview["complete_index"]);
     load.progress().await;
     assert!(admin.ok(&["audit"]).contains("PromoteStandbys"));

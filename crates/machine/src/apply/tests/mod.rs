@@ -48,6 +48,7 @@ mod revocation;
 mod scan;
 mod security;
 mod settings;
+mod standby;
 mod streams;
 mod takeover;
 mod tiering;

@@ -202,6 +202,11 @@ const STEPS: &[Step] = &[
         features: &[Feature::HeldCalls],
         run: |cluster| Box::pin(hold_call(cluster)),
     },
+    Step {
+        name: "standby",
+        features: &[Feature::Standbys],
+        run: |cluster| Box::pin(add_and_remove_standby(cluster)),
+    },
     // This step leaves a single node.
     Step {
         name: "recovery",
@@ -217,6 +222,19 @@ async fn upgrade(cluster: &mut LocalCluster) {
         cluster,
         &["app", "upgrade", "ledger", &package, "--finalize"],
     );
+}
+
+async fn add_and_remove_standby(cluster: &mut LocalCluster) {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--standby", "--zone", "far", "--join", cluster.nodes()[0].peer()];
+    let standby = crate::served::NodeProcess::start_with(directory.path(), "far", &flags);
+    let is_counted = || {
+        let status = CommandLine::of(cluster).run_json(&["standby", "status"]).json();
+        status["standbys"][0]["counted"] == true
+    };
+    until(&environment::real::environment(), "the standby", is_counted).await;
+    ok(program(), cluster, &["members", "remove", "far"]);
+    standby.until_exit().await;
 }
 
 async fn import_kafka(cluster: &mut LocalCluster) {

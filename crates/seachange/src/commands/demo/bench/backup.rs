@@ -147,7 +147,9 @@ async fn measure_with_backup(
 ) -> anyhow::Result<(u64, u64)> {
     let destination = Destination::new(program)?;
     let mut cluster = destination.start(NODES, environment).await?;
-    let per_second = write_at(load, &cluster.addresses(), environment).await?.per_second;
+    let per_second = write_at(load, None, &cluster.addresses(), environment)
+        .await?
+        .per_second;
     // The load has ended only just now.
     let killed_ms = environment.clock.wall_ms();
     (0..NODES).try_for_each(|node| cluster.kill(node))?;

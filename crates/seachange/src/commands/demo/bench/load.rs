@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use environment::Instant;
@@ -23,7 +24,8 @@ pub fn connections(plan: Plan) -> u32 {
 }
 
 /// Sends batches until the load is stopped. Returns the latencies of those that completed while `measured` was set.
-pub async fn send_batches(sender: Sender, plan: Plan, measured: Arc<AtomicBool>) -> Histogram {
+/// `rate` limits the commands per second of all connections together.
+pub async fn send_batches(sender: Sender, plan: Plan, rate: Option<u32>, measured: Arc<AtomicBool>) -> Histogram {
     let connections = connections(plan);
     // If the commands cannot be divided evenly, each of the first connections gets one more.
     let in_flight = plan.in_flight / connections + u32::from((sender.number as u32) < plan.in_flight % connections);
@@ -31,9 +33,17 @@ pub async fn send_batches(sender: Sender, plan: Plan, measured: Arc<AtomicBool>)
     let mut random = Random::of(sender.number);
     let mut payloads = || -> Vec<Bytes> { (0..batch).map(|_| payload(&mut random, plan.bytes as usize)).collect() };
     let mut latencies = Histogram::default();
+    let interval = rate.map(|rate| Duration::from_secs(1) * connections * batch / rate);
+    let mut due = sender.environment.clock.now();
+    // A pause is not made up for, because the burst would exceed the rate.
+    let mut next_start = || {
+        let interval = interval?;
+        due = (due + interval).max(sender.environment.clock.now());
+        Some(due)
+    };
     let mut batches = FuturesUnordered::new();
     for _ in 0..in_flight / batch {
-        batches.push(send_batch(&sender, payloads()));
+        batches.push(send_batch(&sender, payloads(), next_start()));
     }
     while let Some((started, succeeded, failed)) = batches.next().await {
         let now = sender.environment.clock.now();
@@ -46,14 +56,17 @@ pub async fn send_batches(sender: Sender, plan: Plan, measured: Arc<AtomicBool>)
         }
         sender.record_failures(failed);
         if !sender.is_stopped() {
-            batches.push(send_batch(&sender, payloads()));
+            batches.push(send_batch(&sender, payloads(), next_start()));
         }
     }
     latencies
 }
 
 /// Sends one batch. Returns its start time, and the numbers of acknowledged and failed commands.
-async fn send_batch(sender: &Sender, payloads: Vec<Bytes>) -> (Instant, u64, u64) {
+async fn send_batch(sender: &Sender, payloads: Vec<Bytes>, start: Option<Instant>) -> (Instant, u64, u64) {
+    if let Some(start) = start {
+        sender.environment.clock.sleep_until(start).await;
+    }
     let started = sender.environment.clock.now();
     let submit = |payload| sender.client.submit("bench", "put", 1, payload);
     let results = futures::future::join_all(payloads.into_iter().map(submit)).await;

@@ -102,8 +102,18 @@ impl BenchResult {
 /// # Errors
 /// Fails if the cluster is unavailable, or if the application cannot be installed.
 pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<BenchResult> {
+    write_paced(plan, None, addresses, environment).await
+}
+
+/// Like [`write`], but sends at most `rate` commands per second.
+pub(crate) async fn write_paced(
+    plan: &Plan,
+    rate: Option<u32>,
+    addresses: &[String],
+    environment: &Environment,
+) -> anyhow::Result<BenchResult> {
     if !addresses.is_empty() {
-        return write_at(plan, addresses, environment).await;
+        return write_at(plan, rate, addresses, environment).await;
     }
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     output::progress(format!("starting {NODES} nodes"));
@@ -116,16 +126,21 @@ pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment)
     };
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let cluster = LocalCluster::start_with(&program, NODES, &flags, environment.clone()).await?;
-    let measured = write_at(plan, &cluster.addresses(), &environment).await;
+    let measured = write_at(plan, rate, &cluster.addresses(), &environment).await;
     cluster.stop().await;
     measured
 }
 
-async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<BenchResult> {
+async fn write_at(
+    plan: &Plan,
+    rate: Option<u32>,
+    addresses: &[String],
+    environment: &Environment,
+) -> anyhow::Result<BenchResult> {
     install(addresses, environment).await?;
     output::progress(format!("sending for {} s", plan.length.as_secs()));
     let measured = Arc::new(AtomicBool::new(false));
-    let run = |sender| load::send_batches(sender, *plan, measured.clone());
+    let run = |sender| load::send_batches(sender, *plan, rate, measured.clone());
     let load = Load::start(load::connections(*plan) as usize, addresses, environment, run)?;
     environment.sleep(WARM_UP).await;
 

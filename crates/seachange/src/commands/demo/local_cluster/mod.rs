@@ -85,6 +85,18 @@ impl LocalCluster {
         Ok(cluster)
     }
 
+    /// Starts another node with the additional `serve` flags `flags`. It joins through the first node, and need not become a voter.
+    ///
+    /// # Errors
+    /// The node did not start.
+    pub async fn add(&mut self, program: &Path, flags: &[&str]) -> anyhow::Result<()> {
+        let join = self.nodes.first().map(|first| first.peer().to_owned());
+        let directory = self.directory_of(self.nodes.len());
+        let node = LocalNode::start(program, directory, join, flags, &self.environment).await?;
+        self.nodes.push(node);
+        Ok(())
+    }
+
     fn directory_of(&self, number: usize) -> PathBuf {
         self._directory.path().join(node::name_of(number))
     }
