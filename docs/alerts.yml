@@ -44,12 +44,16 @@ groups:
           runbook: "docs/runbooks/lost-node.md"
 
       # Each election starts a new term. Term 0 is ignored, because a node that has just joined reports it.
+      # Planned transfers start terms too, but are not among the recent elections.
       - alert: SeachangeLeaderChanges
         expr: |
           max by (cluster) (
             (max_over_time(seachange_raft_term[10m]) - min_over_time((seachange_raft_term > 0)[10m:15s]))
             * on (job, instance) group_left (cluster) seachange_node_info
           ) > 5
+          unless max by (cluster) (
+            seachange_raft_recent_elections * on (job, instance) group_left (cluster) seachange_node_info
+          ) <= 5
         labels: {severity: warning}
         annotations:
           summary: "cluster {{ $labels.cluster }} held {{ $value }} elections in ten minutes"

@@ -151,7 +151,7 @@ tests:
           - exp_labels: {severity: warning, job: seachange, instance: "a:2"}
             exp_annotations: {summary: "node a:2 cannot be scraped", runbook: "docs/runbooks/lost-node.md"}
 
-  - name: frequent elections alert, but a joining node does not
+  - name: frequent elections alert, but a joining node and planned transfers do not
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x80'}
@@ -160,6 +160,9 @@ tests:
       - {series: 'seachange_raft_term{job="seachange", instance="a:1"}', values: '7+1x80'}
       - {series: 'seachange_raft_term{job="seachange", instance="b:1"}', values: '40x80'}
       - {series: 'seachange_raft_term{job="seachange", instance="b:2"}', values: '0x39 40x40'}
+      - {series: 'seachange_node_info{job="seachange", instance="c:1", cluster="cc"}', values: '1x80'}
+      - {series: 'seachange_raft_term{job="seachange", instance="c:1"}', values: '7+1x80'}
+      - {series: 'seachange_raft_recent_elections{job="seachange", instance="c:1"}', values: '0x80'}
     alert_rule_test:
       - eval_time: 15m
         alertname: SeachangeLeaderChanges

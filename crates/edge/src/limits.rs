@@ -121,6 +121,8 @@ pub const READY_LAG_MAX: u64 = client::health::thresholds::LAG_ENTRIES_MAX;
 /// The timeout for confirming, in a readiness check, that the node reaches a leader with a quorum. It is shorter than
 /// the one-second timeout of a Kubernetes probe.
 pub const READY_TIME_MAX: Duration = Duration::from_millis(800);
+/// The time within which a ready node applies the index that the leader has confirmed.
+pub const READY_APPLY_TIME_MAX: Duration = Duration::from_millis(750);
 /// The maximum time to wait for a former leader's response to a non-retryable write after another node has become
 /// leader. A leader that transferred leadership still responds, but a hung leader does not.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(1);

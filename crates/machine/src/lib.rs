@@ -28,6 +28,7 @@ mod state;
 mod streams;
 mod tables;
 pub mod tiering;
+pub mod topology;
 mod wording;
 
 #[cfg(test)]

@@ -158,6 +158,8 @@ pub const SESSION_REPLY_BYTES_MAX: u64 = 4 << 20;
 pub const SESSIONS_REPLY_BYTES_MAX: u64 = 256 << 20;
 /// The maximum length of a member's zone name.
 pub const ZONE_BYTES_MAX: usize = 64;
+/// The maximum number of zones that are preferred for the leader.
+pub const LEADER_ZONES_MAX: usize = 8;
 /// The maximum length of a node's address.
 pub const ADDRESS_BYTES_MAX: usize = 256;
 /// The maximum number of addresses of a migration's source cluster.

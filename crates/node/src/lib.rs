@@ -49,6 +49,7 @@ mod streams;
 mod tables;
 mod tasks;
 pub mod tiering;
+mod topology;
 
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError, Wait};

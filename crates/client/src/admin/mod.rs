@@ -256,6 +256,25 @@ impl Admin {
         self.http.call(request).await
     }
 
+    /// Like [`Admin::settings`], but includes the settings whose value is not a number.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn cluster_settings(&self) -> Result<crate::wire::ClusterSettings, Error> {
+        self.http.get_json("/v1/settings").await
+    }
+
+    /// Sets the zones that are preferred for the leader, best first. An empty list removes the preference.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn set_leader_zones(&self, zones: Vec<String>) -> Result<crate::wire::LeaderZonesChanged, Error> {
+        let request = HttpRequest::put("/v1/settings/leader-zones", "");
+        self.http
+            .call(request.json(&crate::wire::LeaderZones { value: zones })?)
+            .await
+    }
+
     /// Returns the cluster's level and the blockers of the next level.
     ///
     /// # Errors

@@ -52,6 +52,7 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::RevertUnavailable
             | C::FinalizeIncomplete
             | C::SplitBrain
+            | C::TopologyDeviation
             | C::ChangeWaiting
     )
 }
@@ -72,6 +73,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
         C::TimersHeld | C::ApplierBusy => Warning,
+        C::TopologyDeviation => Warning,
+        C::LeaderDisplaced => Info,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -164,6 +167,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::TlsQuietPeriod => "the minute starts again whenever such a client connects",
         C::LevelPending => "to keep a rollback possible, run `seachange level hold`",
         C::MembershipPending => "`seachange members list` shows the members",
+        C::TopologyDeviation | C::LeaderDisplaced => "see the desired topology in docs/guides/membership.md",
         C::Unrecognised => "upgrade the client",
     }
 }

@@ -16,12 +16,14 @@ mod scrape;
 #[cfg(test)]
 mod tests;
 pub mod thresholds;
+mod zones;
 
 pub use backup::describe_backup;
 pub use finding::cause_includes_remedy;
 pub use observations::{MemberObservation, Observations, Unreachable};
 pub use probe::{MEMBER_TIMEOUT, Prober, SAMPLE_SECONDS_MAX, observe_members, response_time_max};
 pub use scrape::Scrape;
+pub use zones::Zones;
 
 use crate::wire::{HealthReport, HealthSeverity};
 

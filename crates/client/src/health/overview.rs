@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::thresholds::FAILED_TIMERS_LEVEL;
-use super::{MemberObservation, Observations};
-use crate::wire::{ClusterOverview, Member, MemberHealth, NodeStatus};
+use super::{MemberObservation, Observations, Zones};
+use crate::wire::{ClusterOverview, Member, MemberHealth, NodeStatus, ZoneTolerance};
 
 pub(super) fn of(observations: &Observations) -> ClusterOverview {
     let (first, newest) = (&observations.first, observations.newest());
@@ -40,6 +40,8 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
         paused: observations.paused,
         committed,
         may_fail: fault_tolerance(&members),
+        zones: zone_tolerance(&members),
+        topology: newest.topology.clone(),
         members,
         clients,
         served_at: first.served_at.clone(),
@@ -58,6 +60,7 @@ fn member_health(member: &Member, observed: &MemberObservation, committed: u64) 
         http_address: member.http_address.clone(),
         peer_address: member.peer_address.clone(),
         voter: member.voter,
+        zone: member.zone.clone(),
         binary: status.map_or(&member.binary, |status| &status.binary).clone(),
         reachable: status.is_some(),
         not_ready: not_ready.filter(|_| status.is_some() || observed.readiness.is_some()),
@@ -87,4 +90,16 @@ fn fault_tolerance(members: &[MemberHealth]) -> Option<u64> {
     let majority = voters().count() / 2 + 1;
     let ready = reachable().filter(|member| member.not_ready.is_none()).count();
     (reachable().count() >= majority).then(|| ready.saturating_sub(majority) as u64)
+}
+
+/// Returns the zone failures that the ready voters survive, or `None` if no voter has declared a zone.
+fn zone_tolerance(members: &[MemberHealth]) -> Option<ZoneTolerance> {
+    let voters = || members.iter().filter(|member| member.voter);
+    let zones: Zones<'_> = voters()
+        .map(|member| (member.zone.as_str(), member.reachable && member.not_ready.is_none()))
+        .collect();
+    voters().any(|member| !member.zone.is_empty()).then(|| ZoneTolerance {
+        may_fail: zones.may_fail() as u64,
+        critical: zones.critical().map(str::to_owned).collect(),
+    })
 }

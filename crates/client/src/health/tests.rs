@@ -426,3 +426,32 @@ fn guide_lists_every_code_with_its_severity() {
     codes.sort_unstable();
     assert_eq!(codes, (0..=ApplierBusy as usize).collect::<Vec<_>>());
 }
+
+#[test]
+fn only_ready_voters_protect_against_a_zone_loss() {
+    let zones = |change: fn(&mut Observations)| {
+        let report = report(|it| {
+            for (member, zone) in it.first.members.iter_mut().zip(["x", "y", "z"]) {
+                member.zone = zone.into();
+            }
+            change(it);
+        });
+        report
+            .overview
+            .zones
+            .map(|zones| (zones.may_fail, zones.critical.concat()))
+    };
+    assert_eq!(report(|_| {}).overview.zones, None);
+    assert_eq!(zones(|_| {}), Some((1, String::new())));
+    let lags =
+        |it: &mut Observations| it.members[1].readiness = readiness(Some("why"), Some(true), Some(MemberLagging));
+    assert_eq!(zones(lags), Some((0, "xz".into())));
+    let loses_learner = |it: &mut Observations| {
+        let mut learner = it.first.members[0].clone();
+        (learner.node, learner.voter) = (4, false);
+        it.first.members.push(learner);
+        it.members.push(it.members[0].clone());
+        stop(&mut it.members[3]);
+    };
+    assert_eq!(zones(loses_learner), Some((1, String::new())));
+}

@@ -23,7 +23,9 @@ use crate::apps::{
     step_preview, transform_package, usage,
 };
 use crate::backup::jobs as backup_jobs;
-use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
+use crate::cluster::{
+    copies, entries, health, level, member_security, metrics, settings, snapshots, status, topology, watch,
+};
 use crate::documents::collections::{
     self, APPLICATION as DOCUMENTS, conversion as collection_conversion, dry_run as collection_dry_run,
 };
@@ -249,6 +251,8 @@ routes! {
     Serving  Operator Control  DELETE "/v1/roles/{role}/holders/{holder}" => roles::revoke, To(Administer);
     Serving  Ordinary Control  POST   "/v1/sessions" => sessions::open, To(See);
     Local    Operator Control  GET    "/v1/settings" => settings::list, To(See);
+    Local    Operator Control  PUT    "/v1/settings/leader-zones" => topology::set, Audited(&To(Operate), Operation::SetLeaderZones);
+    Local    Operator Control  DELETE "/v1/settings/leader-zones" => topology::unset, Audited(&To(Operate), Operation::UnsetLeaderZones);
     Local    Operator Control  PUT    "/v1/settings/{name}" => settings::set, Audited(&To(Operate), Operation::SetSetting);
     Local    Operator Control  DELETE "/v1/settings/{name}" => settings::unset, Audited(&To(Operate), Operation::UnsetSetting);
     Local    Bulk     Control  POST   "/v1/snapshots" => snapshots::create, To(Backup);

@@ -12,4 +12,5 @@ pub(crate) mod settings;
 pub(crate) mod snapshots;
 mod state_metrics;
 pub(crate) mod status;
+pub(crate) mod topology;
 pub(crate) mod watch;

@@ -98,6 +98,8 @@ fn leader_wait(wait: LeaderWait) -> NodeProblem {
     let code = match wait.kind {
         LeaderWaitKind::Level => HealthCode::LevelPending,
         LeaderWaitKind::Membership => HealthCode::MembershipPending,
+        LeaderWaitKind::Topology => HealthCode::TopologyDeviation,
+        LeaderWaitKind::LeaderDisplaced => HealthCode::LeaderDisplaced,
     };
     NodeProblem::new(code, wait.message)
 }

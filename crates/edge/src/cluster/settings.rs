@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Code, SettingChanged, SettingList, SettingRecord, SettingRequest};
+use client::wire::{ClusterSettings, Code, SettingChanged, SettingRecord, SettingRequest};
 use machine::{Body, ChangeSetting, Setting};
 
 use crate::codes::ApiError;
@@ -18,9 +18,9 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 /// If a setting is not set, each node uses its own command-line flag. A setting without a flag is then disabled.
 #[utoipa::path(
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
-    responses((status = 200, description = "All settings.", body = SettingList), CatalogProblems),
+    responses((status = 200, description = "All settings.", body = ClusterSettings), CatalogProblems),
 )]
-pub(crate) async fn list(api: Api) -> Result<Json<SettingList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<ClusterSettings>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let record = |setting: Setting| SettingRecord {
         name: setting.name().to_owned(),
@@ -28,10 +28,11 @@ pub(crate) async fn list(api: Api) -> Result<Json<SettingList>, ApiError> {
         min: *setting.range().start(),
         max: *setting.range().end(),
     };
-    Ok(Json(SettingList {
-        index: index.0,
-        settings: Setting::ALL.into_iter().map(record).collect(),
-    }))
+    let mut list = ClusterSettings::default();
+    list.index = index.0;
+    list.settings = Setting::ALL.into_iter().map(record).collect();
+    list.leader_zones = Some(catalog.cluster.topology.leader_zones.clone());
+    Ok(Json(list))
 }
 
 /// Change a cluster setting

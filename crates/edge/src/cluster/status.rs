@@ -12,7 +12,7 @@ use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
 
 use crate::http::error_sets::{AnyProblems, problems};
-use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
+use crate::limits::{READY_APPLY_TIME_MAX, READY_LAG_MAX, READY_TIME_MAX};
 use crate::members;
 use crate::service::Api;
 
@@ -139,6 +139,7 @@ pub(crate) fn of_node(api: &Api) -> NodeStatus {
     shown.process_ms = u64::try_from(api.environment.clock.now().0.as_millis()).ok();
     shown.clients = clients.collect();
     shown.rolling_since_ms = catalog.setting(Setting::RollingSince);
+    shown.topology = super::topology::of(&catalog);
     shown
 }
 
@@ -195,7 +196,16 @@ pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, NoQuorum>) -> 
         let reason = format!("the node is {lag} entries behind the commit index, and is catching up");
         return Some((HealthCode::MemberLagging, reason));
     }
-    other(&api.cluster.readiness().await.err()?.to_string())
+    if let Err(own) = api.cluster.readiness().await {
+        return other(&own.to_string());
+    }
+    // A linearizable read waits for the same index. Heartbeats can arrive although entries do not.
+    let applied = timeout(&api.environment, READY_APPLY_TIME_MAX, api.cluster.applied(confirmed)).await;
+    applied.is_err().then(|| {
+        let limit = READY_APPLY_TIME_MAX.as_millis();
+        let reason = format!("the node has not applied the latest committed entry within {limit} ms");
+        (HealthCode::MemberLagging, reason)
+    })
 }
 
 /// Returns the leader's commit index, if the leader has a quorum and this node can reach it. A partitioned node keeps

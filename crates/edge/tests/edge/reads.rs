@@ -191,6 +191,9 @@ async fn readyz_reports_reason_when_not_ready() {
         .fake
         .change_with(|state| (state.committed, state.beyond) = (Index(10), 120_704));
     check("120704 entries behind").await;
+    // The link passes heartbeats, but no entries.
+    served.fake.change_with(|state| state.beyond = 1);
+    check(&format!("within {} ms", edge::limits::READY_APPLY_TIME_MAX.as_millis())).await;
     served.fake.change_with(|state| state.beyond = 0);
     served
         .fake

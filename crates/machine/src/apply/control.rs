@@ -47,6 +47,8 @@ impl Machine {
             Body::ResumeCommands => self.resume_requests(index),
             Body::RaiseLevel(level) => self.raise_level(index, with_all_members(level), &*world.txn)?,
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
+            Body::ReconcileMembers(plan) => crate::members::reconcile(self.catalog_mut(), (index, time), plan),
+            Body::SetLeaderZones(zones) => crate::topology::set_leader_zones(self.catalog_mut(), index, zones),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
             Body::PromoteStandbys(how) => crate::members::promote_standbys(self.catalog_mut(), index, time, how),
@@ -322,6 +324,9 @@ pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSettin
     }
     if (*setting, *value) == (crate::Setting::IdempotencyKeysPaused, Some(0)) {
         catalog.key_pauses.clear();
+    }
+    if *setting == crate::Setting::Voters {
+        catalog.cluster.topology.pinned.clear();
     }
     Decision::Done { index }
 }

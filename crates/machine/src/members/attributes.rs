@@ -11,6 +11,7 @@ pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: Update
     let (name, is_voter) = (catalog.node_name(node), catalog.voters.contains(&node));
     let members = &mut catalog.cluster.members;
     let mut notes = members.attributes.get(&node).cloned().unwrap_or_default();
+    let mut stays_learner = None;
     match what {
         MemberUpdate::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
             let detail = format!("the zone name exceeds the limit of {} bytes", limits::ZONE_BYTES_MAX);
@@ -27,7 +28,10 @@ pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: Update
         MemberUpdate::Standby { zone } => return crate::standby::join(catalog, index, node, zone),
         MemberUpdate::CountStandby => return crate::standby::count(catalog, index, node),
         MemberUpdate::Zone { name } => notes.zone = name,
-        MemberUpdate::Learner { stays } => notes.learner = stays,
+        MemberUpdate::Learner { stays } => {
+            notes.learner = stays;
+            stays_learner = Some(stays);
+        }
         MemberUpdate::Drained { is } => notes.drained = is,
         MemberUpdate::Kafka { address } => notes.kafka = address,
         MemberUpdate::Named => notes.named = true,
@@ -37,6 +41,9 @@ pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: Update
     members
         .attributes
         .retain(|_, notes| *notes != MemberAttributes::default());
+    if let Some(stays) = stays_learner {
+        crate::topology::record_learner(catalog, node, stays);
+    }
     Decision::Done { index }
 }
 

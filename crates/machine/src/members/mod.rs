@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 
 use crate::change::lifecycle;
 use crate::{
-    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, NamedNode, NodeId, Report,
-    Stage, Step, Subject, TimeMs, limits, refused, standby,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Feature, Index, NamedNode, NodeId,
+    Report, Stage, Step, Subject, TimeMs, limits, refused, standby, topology,
 };
 use model::{MemberAttributes, MembershipOptions, PlanDirection, PlanMembers, Recovered, Roster};
 
@@ -65,6 +65,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
     }
     catalog.cluster.standby.is_switching = request.is_switchover(catalog);
     let after = request.after(catalog);
+    let demotes_only_learners = after == catalog.voters && request.options.dropped.is_empty();
     catalog.expect(&request.options.expected);
     let (before, reason, beside) = (request.before, request.reason, request.options);
     let names = |ids: BTreeSet<NodeId>| -> Vec<NamedNode> { ids.into_iter().map(|id| catalog.named(id)).collect() };
@@ -74,7 +75,21 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
     };
     catalog.cluster.members.options = beside;
     let subject = Subject::Members(Roster { before, after });
-    Decision::Planned(lifecycle::begin(catalog, at, subject, what, &reason))
+    let change = lifecycle::begin(catalog, at, subject, what, &reason);
+    if demotes_only_learners {
+        // No Raft configuration follows that would complete the change.
+        settle(catalog, at);
+    }
+    Decision::Planned(change)
+}
+
+/// Plans a change of the leader towards the desired topology, or rejects it.
+pub(crate) fn reconcile(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMembers) -> Decision {
+    let decision = topology::refusal(catalog, &request).unwrap_or_else(|| plan(catalog, at, request));
+    if let Decision::Planned(change) = decision {
+        catalog.cluster.topology.change = Some(change);
+    }
+    decision
 }
 
 fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
@@ -94,7 +109,7 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     if request.before != catalog.voters {
         return invalid("the voters have changed since the plan was made: review the members, and try again");
     }
-    if after == catalog.voters && options.dropped.is_empty() {
+    if after == catalog.voters && options.dropped.is_empty() && demoted_learners(catalog, &after, options).is_empty() {
         return invalid("the cluster already has exactly those voters");
     }
     if let Err(reason) = newcomers::check(catalog, options).and_then(|()| check_options(catalog, &after, options)) {
@@ -109,9 +124,17 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     }
 }
 
+/// Returns the learners that a plan demotes, which means that they are no longer spares.
+fn demoted_learners(catalog: &Catalog, after: &BTreeSet<NodeId>, options: &MembershipOptions) -> BTreeSet<NodeId> {
+    if !catalog.has(Feature::Topology) {
+        return BTreeSet::new();
+    }
+    &(&(&options.demoted & &catalog.learners) - after) - &options.dropped
+}
+
 fn check_options(catalog: &Catalog, after: &BTreeSet<NodeId>, options: &MembershipOptions) -> Result<(), String> {
     let MembershipOptions { demoted, dropped, .. } = options;
-    let others = &catalog.voters - after;
+    let others = &(&catalog.voters - after) | &demoted_learners(catalog, after, options);
     if let Some(node) = demoted.difference(&others).next() {
         let name = catalog.node_name(*node);
         return Err(format!(
@@ -181,6 +204,8 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     let options = std::mem::take(&mut catalog.cluster.members.options);
     let gone = &gone - &catalog.learners;
     catalog.unregister(gone.iter().copied());
+    topology::settle(catalog, id, &new, &options.demoted);
+    let is_automatic = catalog.cluster.topology.change == Some(id);
     let is_switchover = catalog.cluster.standby.is_switching;
     if is_switchover {
         standby::exchange_roles(catalog, at.0, &options.demoted);
@@ -189,7 +214,7 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     }
     let notes = &mut catalog.cluster.members.attributes;
     notes.retain(|node, _| !gone.contains(node));
-    for node in options.demoted.iter().filter(|_| !is_switchover) {
+    for node in options.demoted.iter().filter(|_| !is_switchover && !is_automatic) {
         notes.entry(*node).or_default().learner = true;
     }
     for node in new {

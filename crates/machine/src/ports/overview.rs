@@ -160,6 +160,10 @@ pub enum LeaderWaitKind {
     Level,
     /// The replacement or removal of an unresponsive voter.
     Membership,
+    /// A deviation from the desired topology.
+    Topology,
+    /// A leader that is outside its preferred zones because of an operator's action.
+    LeaderDisplaced,
 }
 
 /// The findings of one cluster's leader that concern another cluster.

@@ -53,6 +53,9 @@ pub fn restore_row(
     catalog.learners = BTreeSet::new();
     catalog.cluster.members = MemberCatalog::default();
     catalog.cluster.standby = Default::default();
+    // The desired topology describes the old cluster's machines.
+    catalog.cluster.topology = Default::default();
+    catalog.cluster.settings.remove(&crate::Setting::Voters);
     // Admissions and revocations remain, so that a restore does not let an excluded machine in.
     catalog.cluster.certificates.members.clear();
     catalog.cluster.backup_configurations.clear();

@@ -52,7 +52,7 @@ settings! {
     /// has no corresponding flag.
     RollingSince = 5, "rolling-since-ms", 0..=1 << 53;
     /// The time after which unresponsive voters are removed, provided that this improves fault tolerance. 0 disables
-    /// removal.
+    /// removal. If `voters` is set, they are replaced or demoted instead, after 30 seconds if this setting is unset or 0.
     RemoveDeadSeconds = 6, "remove-dead-seconds", 0..=366 * 24 * 3600;
     /// The maximum requests per second from a principal to one node. 0 means unlimited.
     PrincipalRequests = 7, "principal-requests", 0..=1 << 30;
@@ -81,6 +81,8 @@ settings! {
     /// The bound on what a promotion can lose. The leader serves only while a majority of the standbys has confirmed
     /// everything that it sent up to this many milliseconds ago. Requires level 5.
     StandbyLagMaxMs = 17, "standby-lag-max-ms", 500..=600_000;
+    /// The number of voters that the leader maintains, by promoting spares and demoting unreachable voters. Requires level 5.
+    Voters = 18, "voters", 1..=crate::limits::NODES_MAX as u64;
 }
 
 impl Setting {
@@ -94,6 +96,7 @@ impl Setting {
                 Some(Feature::RequestKeys)
             }
             Setting::StandbyLagMaxMs => Some(Feature::Standbys),
+            Setting::Voters => Some(Feature::Topology),
             _ => None,
         }
     }

@@ -176,6 +176,7 @@ impl Watchdog {
             group.abandon_proposals();
         } else if let Some((to, _)) = successor.filter(|_| self.watch.now() >= timers.transfer_at) {
             warn!(%to, entry = %stall.entry, "this leader is stalled; transferring leadership");
+            group.elections().record_unfitness(self.watch.now());
             timers.transfer_at = self.watch.now() + TRANSFER_RETRY;
             group.transfer_leadership(*to).await;
         }

@@ -194,5 +194,9 @@ fn stay_as_learners(catalog: &Catalog, former: &BTreeSet<NodeId>) -> bool {
 /// that voter instead.
 fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
-    !replaces && !catalog.member_attributes(node).learner && !catalog.is_with_standbys(node)
+    // With a desired topology, the leader chooses among the spares instead.
+    !replaces
+        && catalog.desired_voters().is_none()
+        && !catalog.member_attributes(node).learner
+        && !catalog.is_with_standbys(node)
 }

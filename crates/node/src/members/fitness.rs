@@ -94,6 +94,11 @@ impl Fitness {
         self.slowness().saturating_mul(2) <= slowness
     }
 
+    /// Returns whether this node, if it led and stayed as slow, would hand over to a node with the given slowness.
+    pub fn would_hand_over_to(&self, slowness: u64) -> bool {
+        self.slowness() >= 100 && slowness.saturating_mul(2) <= self.slowness()
+    }
+
     /// Counts commands that this node accepted as the leader.
     pub fn count_accepted(&self, commands: usize) {
         self.0.accepted.add(commands as u64);

@@ -1,5 +1,5 @@
 //! Leadership transfer. A leader hands over to a suitable member if it is parked, low on disk space, slow, unreachable
-//! by clients or being drained.
+//! by clients, being drained, or outside its preferred zone.
 
 use std::time::Duration;
 
@@ -12,12 +12,13 @@ use tracing::{debug, info, warn};
 use super::fitness::Fitness;
 use super::probes::reaches;
 use crate::background::StateWatch;
-use crate::limits::{ELECTIONS_WINDOW, PEER_CALL_TIMEOUT, REACH_INTERVAL};
+use crate::limits::{CLOCK_CALL_TIMEOUT, ELECTIONS_WINDOW, PEER_CALL_TIMEOUT, PROMOTE_LAG_MAX, REACH_INTERVAL};
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::Kind;
 use crate::peer::messages::TransferReason;
 use crate::raft::{Group, LeaderCalls};
 use crate::storage::disk_space::DiskSpace;
+use crate::topology::preference::Preference;
 
 /// Maximum time that a leader may be parked before it hands over. Compiling modules after a restart takes less time.
 const PARKED_MAX: Duration = Duration::from_secs(1);
@@ -54,12 +55,18 @@ impl LeadershipMonitor {
                 had_space_at: now,
                 next: now,
                 direct_commands: (now, self.fitness.direct_commands()),
+                preference: Preference::default(),
             });
             tenure.parked_since = summary.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
             if !self.disk_space.is_low() {
                 tenure.had_space_at = now;
             }
             let request = summary.catalog.cluster.members.leadership_request;
+            if let Some((index, _)) = request.filter(|(_, node)| *node == self.group.node())
+                && let Some((requested, current)) = self.log.term_at(index).zip(self.group.leader_term())
+            {
+                tenure.preference.record_request(index, requested, current);
+            }
             // Ignore transfer requests from earlier terms, which have already succeeded or failed.
             let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
             if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
@@ -80,14 +87,45 @@ impl LeadershipMonitor {
                     better if better.is_empty() => continue,
                     better => ("clients cannot reach it", better),
                 },
-                None => continue,
+                None => {
+                    self.follow_preference(&mut tenure.preference, now).await;
+                    continue;
+                }
             };
             debug!(target: ELECTION, node = %self.group.node(), reason, candidates = ?able, "looking for a successor");
             if !able.is_empty() {
                 warn!(reason, "this node is unfit to lead; transferring leadership");
+                if !summary.catalog.is_drained(self.group.node()) {
+                    self.group.elections().record_unfitness(self.watch.now());
+                }
                 transfer_leadership_to(&self.watch.environment, &self.group, &able).await;
             }
             tenure.next = self.watch.now() + HANDOVER_RETRY;
+        }
+    }
+
+    /// Hands over to a voter in a more preferred zone, if one is fit to lead.
+    async fn follow_preference(&self, preference: &mut Preference, now: Instant) {
+        let catalog = self.watch.catalog();
+        let candidates = preference.candidates(&catalog, self.group.node(), now);
+        if candidates.is_empty() {
+            return;
+        }
+        let (view, slowness) = (self.group.view(), self.fitness.slowness());
+        let probes = candidates.into_iter().map(async |node| {
+            let member = view.members.iter().find(|member| member.node == node && member.alive)?;
+            if view.committed.0.saturating_sub(member.matched?.0) > PROMOTE_LAG_MAX {
+                return None;
+            }
+            let request = TransferReason::Preferred { slowness }.to_bytes();
+            let caller = self.leader.caller(node);
+            caller.call(Kind::MayLead, request, CLOCK_CALL_TIMEOUT).await.ok()?;
+            reaches(&self.watch.environment, &catalog, node).await.then_some(node)
+        });
+        let fit = futures::future::join_all(probes).await;
+        if let Some(node) = preference.successor(fit.into_iter().flatten().collect()) {
+            info!(to = %node, "a voter in a preferred zone is fit to lead");
+            transfer_leadership_to(&self.watch.environment, &self.group, &[node]).await;
         }
     }
 
@@ -143,6 +181,7 @@ struct Tenure {
     next: Instant,
     /// The time of the last sample, and the number of commands received directly from clients until then.
     direct_commands: (Instant, u64),
+    preference: Preference,
 }
 
 impl Tenure {
@@ -242,6 +281,7 @@ mod tests {
             had_space_at: now,
             next: now,
             direct_commands: (now, 0),
+            preference: Preference::default(),
         };
         disk_space.record_with_working_space(2000, 4000);
         assert!(tenure.lacks_space(&disk_space, now));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::health::Zones;
 use machine::{
     Body, Catalog, ChangeStep, Feature, LeaderWait, LeaderWaitKind, MembershipOptions, NodeId, PlanDirection,
     PlanMembers, Setting, Stage, Step, may_fail,
@@ -98,9 +99,17 @@ fn removed_after(catalog: &Catalog) -> Duration {
     Duration::from_secs(catalog.setting(Setting::RemoveDeadSeconds).unwrap_or(0))
 }
 
-/// Plans the removal of dead voters if that increases the number of further failures that the cluster tolerates.
+/// Plans the removal of dead voters if that increases the number of further failures that the cluster tolerates. With
+/// a desired topology, they are demoted instead.
 fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
     let left: BTreeSet<NodeId> = catalog.voters.difference(dead).copied().collect();
+    // A removal is permanent, but a zone usually returns.
+    let survives_a_zone = |voters: &BTreeSet<NodeId>| {
+        Zones::from_iter(voters.iter().map(|node| (catalog.zone_of(*node), true))).may_fail() > 0
+    };
+    if catalog.desired_voters().is_some() || survives_a_zone(&catalog.voters) && !survives_a_zone(&left) {
+        return None;
+    }
     let spare = |voters| may_fail([voters], |node| left.contains(&node));
     let (now, then) = (spare(&catalog.voters)?, spare(&left)?);
     (then > now).then(|| {
@@ -297,6 +306,26 @@ mod tests {
             };
             assert_eq!(Members::default().next(&view).is_none(), old_is_alive);
         }
+    }
+
+    #[test]
+    fn removal_keeps_the_tolerance_of_a_zone() {
+        let removes = |zones: &str, desired: Option<u64>| {
+            let mut catalog = Catalog::default();
+            for (node, zone) in (1..).map(NodeId).zip(zones.chars()) {
+                catalog.voters.insert(node);
+                catalog.cluster.members.attributes.entry(node).or_default().zone = zone.into();
+            }
+            catalog
+                .cluster
+                .settings
+                .extend(desired.map(|voters| (Setting::Voters, voters)));
+            without_dead(&catalog, &[NodeId(1), NodeId(2)].into()).is_some()
+        };
+        assert!(!removes("xxyyz", None));
+        assert!(removes("xyxyz", None), "the remaining voters are in three zones");
+        assert!(removes("xxyyy", None), "there was no tolerance to lose");
+        assert!(!removes("xyxyz", Some(5)));
     }
 
     #[test]

@@ -104,11 +104,17 @@ pub enum TransferReason {
     },
     /// Clients may be unable to reach the leader. Each peer reports whether it can reach the leader's client address.
     Unreachable,
+    /// The peer is in a more preferred zone. Sent only from level 5.
+    Preferred {
+        /// As for [`TransferReason::Slow`].
+        slowness: u64,
+    },
 }
 
 variants!(TransferReason {
     1 Slow { slowness },
     2 Unreachable {},
+    3 Preferred { slowness },
 });
 
 /// A snapshot offer, sent when the leader has purged entries that a node needs.

@@ -626,8 +626,18 @@ impl Group {
         changed.map(drop).map_err(write_error)
     }
 
+    pub fn elections(&self) -> &crate::metrics::Elections {
+        &self.metrics().raft.elections
+    }
+
     /// Starts a leadership transfer to the voter `to`.
     pub async fn transfer_leadership(&self, to: NodeId) {
+        if let Some(term) = self.leader_term() {
+            self.metrics()
+                .raft
+                .elections
+                .record_transfer(term, self.metrics().clock.now());
+        }
         // The caller checks the result in the view.
         self.raft.trigger().transfer_leader(to.0).await.ok();
     }

@@ -48,9 +48,10 @@ impl GroupWatch {
     pub fn observe(&mut self, view: &View) {
         let now = GroupState::of(view);
         let node = self.metrics.node;
-        // The term that a node loads at startup does not count as an election.
-        if self.seen.term != now.term && self.seen.term != Term(0) {
-            self.metrics.raft.elections.record(self.metrics.clock.now());
+        // The term that a node loads at startup does not count as an election. A learner is not told of planned
+        // transfers, so it leaves the count to the voters.
+        if self.seen.term != now.term && self.seen.term != Term(0) && self.seen.voters.contains(&node) {
+            self.metrics.raft.elections.record(now.term, self.metrics.clock.now());
         }
         for transition in self.seen.transitions(&now, node) {
             match transition {

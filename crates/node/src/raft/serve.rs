@@ -154,6 +154,14 @@ impl PeerService {
                 self.may_vote()?;
                 let request = codec::decode_transfer(&body).map_err(CallFailure::new)?;
                 drop(self.fence.admit(*request.from_leader())?);
+                // A request without a last entry comes from a leader that cannot replicate, which is a fault.
+                if request.last_log_id().is_some() {
+                    let (metrics, term) = (self.group.metrics(), request.from_leader().leader_id.term);
+                    metrics
+                        .raft
+                        .elections
+                        .record_transfer(machine::Term(term), metrics.clock.now());
+                }
                 let response = raft.handle_transfer_leader(request).await.map_err(CallFailure::new)?;
                 let (node, accepted) = (self.group.node(), response.is_ok());
                 debug!(target: ELECTION, %node, accepted, "received a leadership transfer");

@@ -202,7 +202,7 @@ impl Handle {
         {
             return Ok(refused("node_invalid", reason));
         }
-        if let Body::PlanMembers(plan) = body.bare()
+        if let Body::PlanMembers(plan) | Body::ReconcileMembers(plan) = body.bare()
             && let tolerance = fault_tolerance(&self.group, &self.applied_state.catalog(), Some(plan)).await
             && let Some(reason) = tolerance.degrades(plan)
         {

@@ -188,6 +188,11 @@ impl Observed {
         let view = self.handle.group.view();
         let raft = &self.handle.metrics.raft;
         page.gauge("seachange_raft_term", "The current term.").is(view.term.0);
+        page.gauge(
+            "seachange_raft_recent_elections",
+            "Unplanned elections in the last ten minutes, or 0 on a learner.",
+        )
+        .is(raft.elections.recent_count(self.handle.metrics.clock.now()));
         page.gauge("seachange_raft_is_leader", "1 if this node is the leader.")
             .is(view.role == Role::Leader);
         page.gauge("seachange_raft_has_leader", "1 if a leader is known.")

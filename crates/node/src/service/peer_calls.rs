@@ -300,6 +300,15 @@ impl PeerCallHandler {
                 Err(CallFailure::new("it is as slow as the leader"))
             }
             TransferReason::Slow { .. } => Ok(Vec::new()),
+            TransferReason::Preferred { slowness } => {
+                // Leading may be what makes a node unfit, so its present condition is not enough.
+                let was_unfit = self.group.elections().was_unfit(self.environment.clock.now());
+                if was_unfit || self.fitness.would_hand_over_to(slowness) {
+                    return Err(CallFailure::new("it is slow, or was recently unfit to lead"));
+                }
+                self.cluster.readiness().await.map_err(CallFailure::new)?;
+                Ok(Vec::new())
+            }
             TransferReason::Unreachable => {
                 let leader = self.group.other_leader();
                 let leader = leader.ok_or_else(|| CallFailure::new("the leader has changed"))?;

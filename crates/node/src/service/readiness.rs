@@ -72,7 +72,8 @@ fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
 /// stops the next node as soon as this one is ready, so the node must be a voter by then.
 fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
     let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.options.demoted.contains(&node);
-    if votes || is_learner || catalog.is_with_standbys(node) {
+    let is_spare = catalog.desired_voters().is_some() && catalog.namesake(node).is_none();
+    if votes || is_learner || is_spare || catalog.is_with_standbys(node) {
         return None;
     }
     Some(match catalog.namesake(node) {

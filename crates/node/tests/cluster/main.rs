@@ -29,4 +29,5 @@ mod streams;
 mod supervision;
 mod tasks;
 mod timers;
+mod topology;
 mod world;

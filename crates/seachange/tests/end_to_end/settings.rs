@@ -36,3 +36,27 @@ async fn setting_applies_until_unset() {
     assert!(!node.ok(&["settings", "list"]).contains("720"));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn declared_topology_is_compared_with_the_cluster() {
+    let (cluster, environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("seachange.toml");
+    std::fs::write(&file, "[settings]\nvoters = 3\nleader-zones = [\"x\", \"y\"]\n").unwrap();
+    line.ok(&["apply", file.to_str().unwrap()]);
+    line.ok(&["diff", file.to_str().unwrap()]);
+    assert_eq!(
+        line.json(&["settings", "list"])["leader_zones"],
+        serde_json::json!(["x", "y"])
+    );
+    let problems = || line.json(&["status"])["wrongs"].as_array().unwrap().len();
+    crate::wait::until(&environment, "both deviations", || problems() == 2).await;
+    line.fails(1, &["settings", "set", "leader-zones", "x,x"]);
+    line.ok(&["settings", "unset", "leader-zones"]);
+    line.ok(&["settings", "set", "voters", "1"]);
+    crate::wait::until(&environment, "a healthy cluster", || problems() == 0).await;
+    assert_eq!(line.json(&["status"])["topology"]["voters"], 1);
+    line.fails(1, &["members", "add", "b"]);
+    cluster.stop().await;
+}

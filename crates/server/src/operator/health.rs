@@ -40,6 +40,10 @@ pub fn blocks_restart(finding: &HealthFinding) -> bool {
     let is_calls = matches!(finding.code, C::CallsFailed | C::CallsDelayed);
     // Unreadable rows are the same on every node, so stopping one changes nothing.
     let is_rows = finding.code == C::RowsUnreadable;
+    // An unreachable voter has its own finding.
+    if finding.code == C::TopologyDeviation {
+        return false;
+    }
     finding.severity != HealthSeverity::Info && !is_timers && !is_rows && !is_calls && !is_expiry && !is_backup
 }
 

@@ -10,9 +10,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use client::wire::{AccessRequest, SettingRequest, TlsRequest};
+use client::wire::{AccessRequest, LeaderZones, SettingRequest, TlsRequest};
 use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_BYTES_MAX};
 use machine::log::codec::Codec;
+use machine::topology::SetLeaderZones;
 use machine::{
     Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
     Manifest, MemberUpdate, MembershipOptions, MeterNumber, Offset, PlanApplication, PlanDirection, PlanMembers,
@@ -63,10 +64,12 @@ pub(crate) enum Operation {
     RetryCalls,
     RetryTimers,
     SetAccess,
+    SetLeaderZones,
     SetSetting,
     ControlConversion,
     TakeStep,
     TrimStream,
+    UnsetLeaderZones,
     UnsetSetting,
 }
 
@@ -75,7 +78,11 @@ impl Operation {
     pub(super) fn is_described_by_body(self) -> bool {
         matches!(
             self,
-            Operation::ChangeTls | Operation::PurgeRemainders | Operation::SetAccess | Operation::SetSetting
+            Operation::ChangeTls
+                | Operation::PurgeRemainders
+                | Operation::SetAccess
+                | Operation::SetLeaderZones
+                | Operation::SetSetting
         )
     }
 
@@ -103,6 +110,8 @@ impl Operation {
             }),
             Operation::SetSetting => Body::ChangeSetting(setting(Some(parse::<SettingRequest>(body, "").ok()?.value))?),
             Operation::UnsetSetting => Body::ChangeSetting(setting(None)?),
+            Operation::SetLeaderZones => leader_zones(parse::<LeaderZones>(body, "").ok()?.value)?,
+            Operation::UnsetLeaderZones => leader_zones(Vec::new())?,
             Operation::TakeStep => Body::ChangeStep(ChangeStep {
                 change: change?,
                 step: step_named(route.value("{step}")).ok()?,
@@ -162,6 +171,12 @@ fn security_plan(catalog: &Catalog, request: TlsRequest) -> Option<Body> {
     let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_RECORDED_BYTES_MAX;
     let security = if is_small { after } else { before.clone() };
     Some(Body::PlanSecurity(PlanSecurity { security, finalize }))
+}
+
+/// Returns `None` for an invalid list, whose size is not bounded.
+fn leader_zones(zones: Vec<String>) -> Option<Body> {
+    let request = SetLeaderZones { zones };
+    request.refusal().is_none().then_some(Body::SetLeaderZones(request))
 }
 
 fn no_calls(application: String, action: calls::Action) -> Body {

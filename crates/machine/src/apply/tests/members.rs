@@ -19,7 +19,7 @@ impl Run {
         }))
     }
 
-    fn voters(&mut self, voters: impl IntoIterator<Item = u64>, learners: impl IntoIterator<Item = u64>) {
+    pub(super) fn voters(&mut self, voters: impl IntoIterator<Item = u64>, learners: impl IntoIterator<Item = u64>) {
         let index = self.machine.applied().next();
         let ids = |ids: Vec<u64>| ids.into_iter().map(NodeId).collect();
         let (voters, learners) = (voters.into_iter().collect(), learners.into_iter().collect());

@@ -53,6 +53,7 @@ mod streams;
 mod takeover;
 mod tiering;
 mod timers;
+mod topology;
 mod usage;
 mod verification;
 

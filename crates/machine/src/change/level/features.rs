@@ -232,6 +232,8 @@ features! {
     StackedReleases 5 "an upgrade must be finalized, and so loses its revert, before the next one can begin";
     /// Learners can be standbys, which take the place of the voters in a switchover or a promotion.
     Standbys 5 "there are no standbys, so the loss of all voters requires an offline recovery or a restore";
+    /// The leader maintains a number of voters that are spread over the zones, and prefers some zones for the leader.
+    Topology 5 "there is no desired topology, so a spare never replaces a dead voter, and any voter may lead";
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::migration::model::topics::MigrateTopics;
 use crate::standby::model::Promotion;
 use crate::tables::model::remainders::PurgeRemainders;
 use crate::tiering::model as tiering;
+use crate::topology::model::SetLeaderZones;
 use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeAdmission, ChangeRevocation, ChangeSetting, ControlConversion,
     ControlMigration, ConvertRows, DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents,
@@ -257,6 +258,10 @@ kinds! {
     75 ResumeCommands [MayUseReserve, Since(Feature::FuelBudgets)];
     /// Makes the standbys the voters of a new epoch. A standby appends the entry to its own log, without a leader.
     76 PromoteStandbys(body: Promotion) [MayUseReserve, Since(Feature::Standbys)];
+    /// Sets the zones that are preferred for the leader.
+    77 SetLeaderZones(body: SetLeaderZones) [MayUseReserve, Since(Feature::Topology)];
+    /// Plans a membership change towards the desired topology. The voters that it demotes become spares.
+    78 ReconcileMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Topology)];
 }
 
 impl Body {

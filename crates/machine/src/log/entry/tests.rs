@@ -400,6 +400,13 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             voters: [node].into(),
             counted: [node].into(),
         }),
+        Body::SetLeaderZones(crate::topology::SetLeaderZones {
+            zones: vec!["east".into()],
+        }),
+        Body::ReconcileMembers(PlanMembers {
+            voters: [node].into(),
+            ..PlanMembers::default()
+        }),
     ]
 }
 

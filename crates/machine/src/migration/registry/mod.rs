@@ -299,6 +299,7 @@ fields!(ClusterCatalog {
     scram_sha512: [Tokens],
     calls: [Calls],
     standby: [Members],
+    topology: [Members, Settings],
 });
 
 const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {

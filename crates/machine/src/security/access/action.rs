@@ -90,6 +90,8 @@ impl Body {
             | Body::RaiseWithout(_)
             | Body::ChangeSetting(_)
             | Body::PlanMembers(_)
+            | Body::ReconcileMembers(_)
+            | Body::SetLeaderZones(_)
             | Body::UpdateMember(_)
             | Body::Recover(_)
             | Body::PlanMigration(_)

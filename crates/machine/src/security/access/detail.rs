@@ -33,6 +33,7 @@ impl Body {
                 Some(value) => format!("{} {value}", requested.setting.name()),
                 None => format!("{} unset", requested.setting.name()),
             },
+            Body::SetLeaderZones(requested) => requested.zones.join(","),
             Body::RaiseLevel(level) => format!("level {level}"),
             Body::RaiseWithout(requested) => format!("level {}", requested.level),
             Body::RegisterNode(node) => node.name.clone(),

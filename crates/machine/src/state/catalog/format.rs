@@ -130,6 +130,7 @@ const PARTS: &[Part] = &[
     contract_field!(history),
     field!(migration_changes),
     field!(cluster.standby),
+    field!(cluster.topology),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -170,6 +170,8 @@ pub struct ClusterCatalog {
     pub calls: crate::calls::model::Control,
     /// The standbys and their promotions.
     pub standby: crate::standby::model::StandbyCatalog,
+    /// The preferred zones of the leader, and the spares.
+    pub topology: crate::topology::model::TopologyCatalog,
 }
 
 /// An application that is installed, or whose installation was planned.

@@ -242,6 +242,7 @@ impl Plan {
                 Body::PlanApplication(_)
                 | Body::PlanWithSafeguards(_)
                 | Body::PlanMembers(_)
+                | Body::ReconcileMembers(_)
                 | Body::PlanMigration(_)
                 | Body::PlanTakeover(_)
                 | Body::PlanSecurity(_)

@@ -31,6 +31,7 @@ use crate::raft::Group;
 use crate::standby::counting_duty;
 use crate::state::clocks::Clocks;
 use crate::streams::retention::Trims;
+use crate::topology::duty::Reconciler;
 
 /// Returns the duties in the order in which they run, for one term of leadership. `started` is when this node started.
 pub fn all(environment: Environment, trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<dyn Duty>> {
@@ -42,6 +43,8 @@ pub fn all(environment: Environment, trims: Trims, scrub_interval: Duration, sta
         Box::new(verification_duty::Verification),
         Box::new(rehearsal_duty::Rehearsals::default()),
         Box::new(levels::Levels::default()),
+        // It must abort an unsafe change before the next duty can switch it.
+        Box::new(Reconciler::default()),
         Box::new(replacement_duty::Members::default()),
         Box::new(counting_duty::Counting::default()),
         Box::new(garbage_collection::GarbageCollection::default()),

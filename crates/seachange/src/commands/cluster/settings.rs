@@ -2,10 +2,13 @@
 
 use environment::Environment;
 use machine::Setting;
+use machine::topology::LEADER_ZONES;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{output, quantity};
+
+const ANY_LEADER: &str = "any voter may lead";
 
 /// Commands of `settings`.
 #[derive(Debug, clap::Subcommand)]
@@ -15,12 +18,12 @@ pub enum Command {
     List(ClusterFlags),
     /// Set a value for all nodes, overriding their flags
     #[command(
-        after_help = "Examples:\n  seachange settings set stream-retain-hours 30d\n  seachange settings set snapshot-log-bytes 1GiB"
+        after_help = "Examples:\n  seachange settings set stream-retain-hours 30d\n  seachange settings set snapshot-log-bytes 1GiB\n  seachange settings set leader-zones east-1,east-2"
     )]
     Set {
         /// Name of the setting
         name: String,
-        /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m
+        /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m. For leader-zones, names separated by commas
         value: String,
         #[command(flatten)]
         cluster: ClusterFlags,
@@ -43,6 +46,12 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(cluster) => list(&cluster, &environment).await,
+            Command::Set { name, value, cluster } if is_leader_zones(&name) => {
+                change_leader_zones(&cluster, &environment, parse_zones(&value)).await
+            }
+            Command::Unset { name, cluster } if is_leader_zones(&name) => {
+                change_leader_zones(&cluster, &environment, Vec::new()).await
+            }
             Command::Set { name, value, cluster } => {
                 let name = canonical_name(&name)?;
                 let value = parse_value(name, &value)?;
@@ -60,9 +69,17 @@ pub(crate) fn canonical_name(name: &str) -> Result<&'static str, CliError> {
         let names = Setting::ALL.map(Setting::name).join(", ");
         CliError::usage(
             format!("{name:?} is not a cluster-wide setting"),
-            format!("The cluster-wide settings are: {names}."),
+            format!("The cluster-wide settings are: {names}, {LEADER_ZONES}."),
         )
     })
+}
+
+pub(crate) fn is_leader_zones(name: &str) -> bool {
+    name.replace('_', "-") == LEADER_ZONES
+}
+
+pub(crate) fn parse_zones(value: &str) -> Vec<String> {
+    value.split(',').map(|zone| zone.trim().to_owned()).collect()
 }
 
 /// Parses a value in the unit that ends the setting's name, like the flag of the same name.
@@ -95,18 +112,39 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::IdempotencyKeyBytes) => "keys may use 1 GiB",
         Some(Setting::IdempotencyKeysPaused) => "new keys are accepted, except after a stopped migration",
         Some(Setting::StandbyLagMaxMs) => "writes do not depend on the standbys",
+        Some(Setting::Voters) => "new members become voters, and no spare replaces a dead voter",
         None => "not set",
     }
 }
 
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let list = cluster.admin(environment)?.settings().await?;
+    let list = cluster.admin(environment)?.cluster_settings().await?;
     let rows = list.settings.iter().map(|setting| {
         let value = setting.value.map(|value| value.to_string());
         let value = value.unwrap_or_else(|| effect_if_unset(&setting.name).to_owned());
         [setting.name.clone(), value]
     });
-    cluster.print(&list, output::table(["setting", "cluster-wide value"], rows))
+    let zones = list.leader_zones.as_deref().map(|zones| match zones {
+        [] => [LEADER_ZONES.to_owned(), ANY_LEADER.to_owned()],
+        zones => [LEADER_ZONES.to_owned(), zones.join(",")],
+    });
+    cluster.print(
+        &list,
+        output::table(["setting", "cluster-wide value"], rows.chain(zones)),
+    )
+}
+
+async fn change_leader_zones(
+    cluster: &ClusterFlags,
+    environment: &Environment,
+    zones: Vec<String>,
+) -> anyhow::Result<()> {
+    let changed = cluster.admin(environment)?.set_leader_zones(zones).await?;
+    let text = match &changed.value[..] {
+        [] => format!("{LEADER_ZONES} is cleared: {ANY_LEADER}"),
+        zones => format!("{LEADER_ZONES} is {} on every node", zones.join(",")),
+    };
+    cluster.print(&changed, text)
 }
 
 async fn change(

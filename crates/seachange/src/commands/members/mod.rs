@@ -265,10 +265,12 @@ fn missing_replacement(old: &str) -> CliError {
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = members_from_leader(&admin).await?;
+    let spares = admin.node_status().await?.topology.unwrap_or_default().spares;
     let heading = ["id", "name", "votes", "zone", "http", "peer", ""];
     let row = |member: &Member| {
         let votes = match (member.voter, member.learner) {
             (true, _) => "yes",
+            (false, _) if spares.contains(&member.node) => "spare",
             (false, true) => "no",
             (false, false) => "not yet",
         };
@@ -329,6 +331,12 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
     if let Some(learner) = list.members.iter().find(|member| member.name == name && member.learner) {
         let what = format!("{name}, node {}, is a learner", learner.node);
         return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
+    }
+    let voters = voter_ids(&list.members, None).len() as u64;
+    let desired = admin.node_status().await?.topology.and_then(|topology| topology.voters);
+    if let Some(desired) = desired.filter(|desired| voters >= *desired) {
+        let what = format!("{name} would remain a spare, because the setting voters is {desired}");
+        return Err(CliError::failed(what, "Raise it first: seachange settings set voters N.").into());
     }
     let accepted = format!("{name} becomes a voter once it has joined and caught up");
     let waiter = wait_for_members(&admin, environment, accepted).await;
@@ -519,7 +527,9 @@ fn summarize(members: &[Member], request: &MembersRequest) -> String {
         names.sort_unstable();
         names.join(", ")
     };
-    if request.remove.is_empty() {
+    if !request.demote.is_empty() && request.before.as_ref() == Some(&request.voters) {
+        format!("exclusion of {} from the spares", names(&request.demote))
+    } else if request.remove.is_empty() {
         let before = names(request.before.as_deref().unwrap_or_default());
         format!("voters from {before} to {}", names(&request.voters))
     } else {

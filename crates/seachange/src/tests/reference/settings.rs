@@ -30,6 +30,7 @@ const CLUSTER_SECTIONS: &Sections = &[
     ("tiering", "stream-local- stream-segment-"),
     ("overrides", "stream- snapshot- scan-"),
     ("quotas", "principal-"),
+    ("topology", "voters remove-dead-"),
 ];
 
 /// Formats a range in the syntax of the settings' values.

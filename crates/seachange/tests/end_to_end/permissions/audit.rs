@@ -110,6 +110,7 @@ async fn rejections_are_recorded_at_the_latest_level() {
         ("POST", "/v1/apps/a/calls/cancel", "ResolveCalls", "change a"),
         ("POST", "/v1/calls/pause", "PauseCalls", "operate"),
         ("POST", "/v1/calls/resume", "PauseCalls", "operate"),
+        ("DELETE", "/v1/settings/leader-zones", "SetLeaderZones", "operate"),
     ] {
         let event = recorded(&node, node.address(), method, path, "").await;
         let fields = ["entry", "right", "outcome", "code"].map(|field| event[field].as_str().unwrap());

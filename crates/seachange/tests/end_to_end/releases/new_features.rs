@@ -207,6 +207,11 @@ const STEPS: &[Step] = &[
         features: &[Feature::Standbys],
         run: |cluster| Box::pin(add_and_remove_standby(cluster)),
     },
+    Step {
+        name: "topology",
+        features: &[Feature::Topology],
+        run: |cluster| Box::pin(desire_topology(cluster)),
+    },
     // This step leaves a single node.
     Step {
         name: "recovery",
@@ -235,6 +240,14 @@ async fn add_and_remove_standby(cluster: &mut LocalCluster) {
     until(&environment::real::environment(), "the standby", is_counted).await;
     ok(program(), cluster, &["members", "remove", "far"]);
     standby.until_exit().await;
+}
+
+async fn desire_topology(cluster: &mut LocalCluster) {
+    ok(program(), cluster, &["settings", "set", "voters", "3"]);
+    ok(program(), cluster, &["settings", "set", "leader-zones", "x"]);
+    // The following steps require a healthy cluster, whatever its nodes are.
+    ok(program(), cluster, &["settings", "unset", "voters"]);
+    ok(program(), cluster, &["settings", "unset", "leader-zones"]);
 }
 
 async fn import_kafka(cluster: &mut LocalCluster) {

@@ -202,6 +202,10 @@ pub enum HealthCode {
     TimersHeld = 64,
     /// Slow commands use most of the applier's time, which delays the other applications.
     ApplierBusy = 65,
+    /// The voters or the leader differ from the desired topology.
+    TopologyDeviation = 76,
+    /// The leader is outside its preferred zones because of a requested transfer, a drain or a rolling restart.
+    LeaderDisplaced = 77,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
@@ -224,7 +228,7 @@ pub struct ClusterOverview {
     pub leader: Option<u64>,
     /// The leader's HTTP address.
     pub leader_http: Option<String>,
-    /// The highest number of elections that any member observed in the last ten minutes.
+    /// The highest number of unplanned elections that any member observed in the last ten minutes.
     pub elections: u64,
     /// The time by which log time is ahead of the clocks, in milliseconds.
     pub log_ahead_ms: u64,
@@ -244,6 +248,12 @@ pub struct ClusterOverview {
     pub members: Vec<MemberHealth>,
     /// The number of additional voters that can fail without losing the quorum, or null if no quorum is reachable.
     pub may_fail: Option<u64>,
+    /// The zone failures that the cluster survives. Present if a voter has declared a zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<crate::wire::v1::ZoneTolerance>,
+    /// The desired topology, if one is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topology: Option<crate::wire::v1::Topology>,
     /// The number of binary protocol connections to all members, by client release.
     pub clients: BTreeMap<String, u64>,
     /// The HTTP addresses of the cluster that has taken over from this one, if any.
@@ -265,6 +275,9 @@ pub struct MemberHealth {
     pub peer_address: String,
     /// Whether the member is a voter.
     pub voter: bool,
+    /// The member's zone. Omitted if the member has not declared one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
     /// The version of the member's binary, for display.
     pub binary: String,
     /// Whether the member responded.

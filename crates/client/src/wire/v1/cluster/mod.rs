@@ -5,6 +5,7 @@ mod health;
 mod level;
 mod setting;
 mod status;
+mod topology;
 mod trace;
 mod watch;
 
@@ -19,5 +20,6 @@ pub use status::{
     ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
     MembersCaution, MembersDryRun, MembersRequest, MembersStep, NodeStatus, Role, TimerBacklog,
 };
+pub use topology::{ClusterSettings, LeaderZones, LeaderZonesChanged, Topology, ZoneTolerance};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};

@@ -65,7 +65,7 @@ pub struct NodeStatus {
     /// The HTTP addresses of the cluster that has taken over from this one, if any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub served_at: Vec<String>,
-    /// The number of elections that the node observed in the last ten minutes.
+    /// The number of unplanned elections that the node observed as a voter in the last ten minutes.
     #[serde(default)]
     pub elections: u64,
     /// The time by which log time is ahead of the clocks of most voters, in milliseconds.
@@ -117,6 +117,9 @@ pub struct NodeStatus {
     /// The size of the files that hold those rows, including overwritten and deleted ones. Present from level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<u64>,
+    /// The desired topology, if one is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topology: Option<crate::wire::v1::Topology>,
 }
 
 impl NodeStatus {
@@ -160,6 +163,7 @@ impl NodeStatus {
             notices: Vec::new(),
             live_bytes: None,
             stored_bytes: None,
+            topology: None,
         }
     }
 }

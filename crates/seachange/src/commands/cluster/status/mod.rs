@@ -1,6 +1,7 @@
 //! `seachange status`: shows the state and health of the cluster.
 
 mod text;
+mod topology;
 mod view;
 
 use environment::Environment;

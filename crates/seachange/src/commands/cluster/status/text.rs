@@ -41,8 +41,10 @@ pub(super) fn describe(view: &View) -> String {
         )
     };
     if overview.may_fail <= Some(0) || !view.findings.iter().any(|finding| is_impaired(finding.code)) {
-        parts.push(tolerance(overview));
+        let sentences = std::iter::once(tolerance(overview)).chain(super::topology::zone_tolerance(overview));
+        parts.push(Vec::from_iter(sentences).join(" "));
     }
+    parts.extend(super::topology::desired(overview));
     if !view.applications.is_empty() {
         parts.push(applications(&view.applications));
     }
