@@ -140,6 +140,8 @@ pub struct Fleet {
     network: SimNetwork,
     rng: Rng,
     sizes: Sizes,
+    /// See [`Script::zones`].
+    zones: Vec<String>,
     /// The highest level that the nodes supported when the run began.
     pub first_level: Level,
     /// Whether nodes open a Kafka port when they start.
@@ -168,6 +170,7 @@ impl Fleet {
         let machines = (1..=nodes + script.second_nodes).map(|number| {
             let founder = if number <= nodes { FIRST } else { nodes + 1 };
             let mut machine = Machine::new(world, &rng, number, founder, sizes)?;
+            machine.config.zone = zone(&script.zones, number);
             if script.founders > 0 && founder == FIRST {
                 machine.set_founders(script.founders)?;
             }
@@ -179,6 +182,7 @@ impl Fleet {
             machines: machines.collect::<anyhow::Result<_>>()?,
             rng,
             sizes,
+            zones: script.zones.clone(),
             first_level: level_max,
             serves_kafka: false,
             endpoints: workloads::endpoints(&script.workloads),
@@ -200,6 +204,7 @@ impl Fleet {
             .filter(|number| *number < 50)?;
         let mut machine = Machine::new(&self.world, &self.rng, number, FIRST, self.sizes).ok()?;
         machine.config.learner = learner;
+        machine.config.zone = zone(&self.zones, number);
         self.machines.push(machine);
         Some(number)
     }
@@ -456,6 +461,12 @@ impl Machine {
         Ok(())
     }
 
+    /// Returns the node's zone, which is empty if the script has none.
+    #[must_use]
+    pub fn zone(&self) -> &str {
+        &self.config.zone
+    }
+
     /// Returns whether the node runs with `--bootstrap`.
     #[must_use]
     pub fn bootstraps(&self) -> bool {
@@ -542,6 +553,11 @@ pub fn name(number: Number) -> String {
         ..=26 => letter.to_string(),
         _ => format!("{letter}{number}"),
     }
+}
+
+fn zone(zones: &[String], number: Number) -> String {
+    let zone = zones.iter().cycle().nth(usize::from(number - 1));
+    zone.cloned().unwrap_or_default()
 }
 
 /// Returns the path of the data directory, which is the same on every machine.

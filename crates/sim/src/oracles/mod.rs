@@ -10,6 +10,7 @@ pub mod one_cluster;
 pub mod sessions;
 pub mod staleness;
 pub mod tiering;
+pub mod tolerance;
 pub mod watch;
 
 use std::fmt;

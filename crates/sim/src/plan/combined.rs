@@ -9,6 +9,8 @@ use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 /// The operations that may lose acknowledged writes.
 const LOSSY: [Operation; 3] = [Operation::Lose, Operation::Recover, Operation::Restore];
 
+const ZONES: [&str; 3] = ["x", "y", "z"];
+
 /// Returns the script for a seed.
 #[must_use]
 pub fn plan(seed: u64) -> Script {
@@ -35,6 +37,10 @@ pub fn plan(seed: u64) -> Script {
         }
     }
     plan.draw_releases(Rng::new(seed, "releases"));
+    let mut topology = Rng::new(seed, "topology");
+    if nodes == 3 && topology.per_mille(700) {
+        plan.draw_topology(topology);
+    }
     plan.push(length, Action::Heal);
     let workload = match (plan.rng.flip(), LOSSY.iter().any(|it| enabled.contains(it))) {
         (false, _) => Workload::Witness,
@@ -43,6 +49,7 @@ pub fn plan(seed: u64) -> Script {
     };
     Script {
         clients: 0,
+        zones: ZONES.map(str::to_owned).into(),
         workloads: vec![workload],
         backup: enabled.contains(&Operation::Restore),
         ..plan.into_script(seed, nodes, second_nodes, level)
@@ -75,6 +82,23 @@ impl Plan {
             }
             self.push(at + rng.below(SECOND / 2), Action::Operate(Operation::Release));
         }
+    }
+
+    /// Draws a desired topology for the first cluster, its spares, and the outage of a zone.
+    fn draw_topology(&mut self, mut rng: Rng) {
+        self.push(0, Action::Set("voters".to_owned(), [3, 3, 4, 5][rng.index(4)]));
+        self.push(0, Action::Set("remove-dead-seconds".to_owned(), 2));
+        if rng.flip() {
+            let zone = ZONES[rng.index(ZONES.len())].to_owned();
+            self.push(rng.below(self.length / 2), Action::PreferZones(vec![zone]));
+        }
+        for _ in 0..rng.between(1, 2) {
+            self.push(SECOND / 2, Action::Join);
+        }
+        let zone = ZONES[rng.index(ZONES.len())];
+        let at = rng.between(SECOND, self.length / 2);
+        self.push(at, Action::LoseZone(zone.to_owned()));
+        self.push(rng.between(at, self.length - 1), Action::StartZone(zone.to_owned()));
     }
 
     /// Draws a migration and cutovers in both directions, and operations that start at their milestones.

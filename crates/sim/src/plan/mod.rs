@@ -173,6 +173,7 @@ impl Plan {
             nodes,
             second_nodes,
             founders: 0,
+            zones: Vec::new(),
             level,
             clients,
             rest_ms,

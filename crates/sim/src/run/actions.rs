@@ -12,7 +12,7 @@ use server::operator::package::PlanOptions;
 
 use super::Run;
 use crate::burst::BurstClient;
-use crate::fleet::{FIRST, HTTP_PORT, Machine, Number, PEER_PORT, data};
+use crate::fleet::{FIRST, Fleet, HTTP_PORT, Machine, Number, PEER_PORT, data};
 use crate::operator::{self, Operator, Step};
 use crate::reader::TRANSFERS;
 use crate::script::{Action, Area, NodeSelector, Port};
@@ -137,6 +137,9 @@ impl Run {
             Action::Binary(who, level) => self.fleet.set_binary(self.resolve(*who)?, Level(*level)),
             Action::Raise => self.raise(&self.operator),
             Action::Set(name, value) => self.set(name, *value),
+            Action::PreferZones(zones) => self.prefer_zones(zones),
+            Action::LoseZone(zone) => self.in_zone(zone, Fleet::lose_power),
+            Action::StartZone(zone) => self.in_zone(zone, Fleet::start),
             Action::PartitionClusters => self.partition_clusters(),
             Action::RaiseSecond => self.raise(&self.second_operator),
             Action::Migrate => self.migrate(),

@@ -210,7 +210,7 @@ impl Run {
     }
 }
 
-fn is_sound(machine: &Machine, status: &Status) -> bool {
+pub(super) fn is_sound(machine: &Machine, status: &Status) -> bool {
     status.parked.is_none()
         && machine.disk.is_sound()
         && machine

@@ -86,6 +86,7 @@ impl Run {
         self.staleness.check(machine)?;
         if let Some(cluster) = machine.cluster() {
             self.admissions.lock().check(&cluster.catalog())?;
+            self.tolerance.check(&cluster.catalog(), self.world.now())?;
         }
         self.fire_milestones(machine.number);
         Ok(())

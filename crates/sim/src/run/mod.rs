@@ -19,6 +19,7 @@ mod replay_check;
 mod round_trips;
 mod shows;
 mod tiering;
+mod topology;
 mod triggers;
 mod two_clusters;
 mod workloads;
@@ -41,6 +42,7 @@ use crate::oracles::one_cluster::OneCluster;
 use crate::oracles::sessions::IssuedSessions;
 use crate::oracles::staleness::Staleness;
 use crate::oracles::tiering::Offloads;
+use crate::oracles::tolerance::Tolerance;
 use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
@@ -118,6 +120,9 @@ struct Run {
     admissions: Arc<Mutex<Admissions>>,
     durability: Durability,
     offloads: Offloads,
+    tolerance: Tolerance,
+    /// The time at which `tolerance` next observes the nodes.
+    conditions_due: Nanos,
     damage: checks::Damage,
     availability: availability::Availability,
     /// The node that alone has a committed entry, and that entry.
@@ -228,6 +233,8 @@ impl Run {
             one_cluster: OneCluster::default(),
             durability: Durability::default(),
             offloads: Offloads::default(),
+            tolerance: Tolerance::default(),
+            conditions_due: Nanos::MAX,
             damage: checks::Damage::default(),
             availability: Default::default(),
             only_copy: None,
@@ -318,6 +325,7 @@ impl Run {
             self.start_clients(script)?;
         }
         self.began = self.world.now();
+        self.conditions_due = self.began;
         self.term_shown = self.term();
         // A cutover holds commands on purpose.
         if script.clients > 0 && script.second_nodes == 0 {
@@ -404,6 +412,7 @@ impl Run {
             self.check_after_step(incarnation, name)?;
         }
         self.run_due_actions();
+        self.observe_conditions();
         self.check_availability()?;
         Ok(stepped != Step::Nothing || self.world.now() < end)
     }

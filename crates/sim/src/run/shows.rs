@@ -82,6 +82,7 @@ impl Run {
                 vec![if elected { "an election occurred" } else { "none" }.to_owned()]
             }
             Topic::Levels => self.of_each(|catalog| catalog.cluster.level.to_string()),
+            Topic::Topology => self.show_topology().unwrap_or_default(),
             Topic::Errors => self.shared.history.lock().errors.keys().cloned().collect(),
             Topic::CommandErrors => self.shared.history.lock().command_errors.iter().cloned().collect(),
             Topic::Status => {

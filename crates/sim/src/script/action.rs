@@ -195,6 +195,12 @@ pub enum Action {
     Reopen,
     /// Sets a cluster setting.
     Set(String, u64),
+    /// Sets the zones that are preferred for the leader.
+    PreferZones(Vec<String>),
+    /// Cuts the power of the first cluster's machines in a zone.
+    LoseZone(String),
+    /// Starts the first cluster's nodes in a zone.
+    StartZone(String),
     /// Recovers the cluster from the data of one stopped node, without the other members.
     Recover(NodeSelector),
     /// Stops every node and recovers the cluster without the listed nodes, provided that the remaining nodes lack a
@@ -373,6 +379,9 @@ impl Action {
             Action::Step(step) => write!(out, "step {}", step.name()),
             Action::Reopen => out.write_str("reopen"),
             Action::Set(name, value) => write!(out, "set {name} {value}"),
+            Action::PreferZones(zones) => write!(out, "prefer-zones {}", zones.join(" ")),
+            Action::LoseZone(zone) => write!(out, "lose-zone {zone}"),
+            Action::StartZone(zone) => write!(out, "start-zone {zone}"),
             Action::Recover(who) => write!(out, "recover {who}"),
             Action::RecoverWithout(nodes) => list(out, "recover without", nodes),
             Action::RecoverFounder => out.write_str("recover-founder"),

@@ -45,6 +45,8 @@ pub struct Script {
     /// The number of founders. If it is not 0, every node has the same configuration, with `--bootstrap` and the first
     /// nodes in `--join`. The statements before [`Statement::SetUp`] then run while the cluster forms.
     pub founders: Number,
+    /// The zones of the nodes. Node 1 is in the first, node 2 in the second, and so on, repeating the list.
+    pub zones: Vec<String>,
     /// The highest level that the initial binaries support. `None` means every level of this build.
     pub level: Option<u16>,
     /// The number of clients that send requests.
@@ -139,6 +141,8 @@ pub enum Topic {
     Elections,
     /// The cluster's level as seen by each node.
     Levels,
+    /// The zones of the voters, of the spares and of the leader.
+    Topology,
     /// The kinds of errors that clients received.
     Errors,
     /// The kinds of errors that clients received for commands.
@@ -188,6 +192,7 @@ impl Default for Script {
             nodes: 3,
             second_nodes: 0,
             founders: 0,
+            zones: Vec::new(),
             level: None,
             clients: 3,
             rest_ms: 200,

@@ -56,6 +56,7 @@ impl Script {
             ["nodes", value] => self.nodes = number(value)?,
             ["beside", value] => self.second_nodes = number(value)?,
             ["founders", value] => self.founders = number(value)?,
+            ["zones", ref zones @ ..] => self.zones = owned(zones),
             ["level", value] => self.level = Some(number(value)?),
             ["clients", value] => self.clients = number(value)?,
             ["rest-ms", value] => self.rest_ms = number(value)?,
@@ -98,6 +99,10 @@ impl Script {
         self.statements.push(statement);
         Ok(())
     }
+}
+
+fn owned(words: &[&str]) -> Vec<String> {
+    words.iter().copied().map(str::to_owned).collect()
 }
 
 fn bucket_fault(word: &str) -> ParseResult<BucketFault> {
@@ -212,6 +217,8 @@ fn action(words: &[&str]) -> ParseResult<Action> {
         ["on", name, ref rest @ ..] => Action::On(event(name)?, Box::new(action(rest)?)),
         ["restart", node, ms] => Action::Restart(node_selector(node)?, number(ms)?),
         ["compile-time", node, ms] => Action::CompileTime(node_selector(node)?, number(ms)?),
+        ["lose-zone", zone] => Action::LoseZone(zone.to_owned()),
+        ["start-zone", zone] => Action::StartZone(zone.to_owned()),
         ["join"] => Action::Join,
         ["follow"] => Action::JoinAsLearner,
         ["bucket", "cut", node] => Action::CutBucket(node_selector(node)?),
@@ -284,6 +291,7 @@ fn operator_action(words: &[&str]) -> ParseResult<Action> {
         ["switch", ms] => Action::Switch(number(ms)?),
         ["step", name] => Action::Step(step(name)?),
         ["operate", name] => Action::Operate(operation(name)?),
+        ["prefer-zones", ref zones @ ..] if !zones.is_empty() => Action::PreferZones(owned(zones)),
         ["reopen"] => Action::Reopen,
         ["set", name, value] => Action::Set(name.to_owned(), number(value)?),
         ["recover", "without", ref nodes @ ..] if !nodes.is_empty() => {
@@ -333,6 +341,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["takeovers"] => Topic::Takeovers,
         ["elections"] => Topic::Elections,
         ["levels"] => Topic::Levels,
+        ["topology"] => Topic::Topology,
         ["errors"] => Topic::Errors,
         ["command-errors"] => Topic::CommandErrors,
         ["status"] => Topic::Status,

@@ -47,6 +47,7 @@ impl fmt::Display for Topic {
             Topic::Takeovers => out.write_str("takeovers"),
             Topic::Elections => out.write_str("elections"),
             Topic::Levels => out.write_str("levels"),
+            Topic::Topology => out.write_str("topology"),
             Topic::Errors => out.write_str("errors"),
             Topic::CommandErrors => out.write_str("command-errors"),
             Topic::Status => out.write_str("status"),
@@ -90,6 +91,9 @@ impl fmt::Display for Script {
         }
         if self.founders > 0 {
             writeln!(out, "founders {}", self.founders)?;
+        }
+        if !self.zones.is_empty() {
+            writeln!(out, "zones {}", self.zones.join(" "))?;
         }
         if let Some(level) = self.level {
             writeln!(out, "level {level}")?;
