@@ -424,7 +424,7 @@ fn guide_lists_every_code_with_its_severity() {
     // `Unrecognised` keeps its released number, so newer codes follow it.
     codes.push(Unrecognised as usize);
     codes.sort_unstable();
-    assert_eq!(codes, (0..=ApplierBusy as usize).collect::<Vec<_>>());
+    assert_eq!(codes, (0..=LeaderDisplaced as usize).collect::<Vec<_>>());
 }
 
 #[test]

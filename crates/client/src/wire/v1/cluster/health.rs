@@ -203,9 +203,9 @@ pub enum HealthCode {
     /// Slow commands use most of the applier's time, which delays the other applications.
     ApplierBusy = 65,
     /// The voters or the leader differ from the desired topology.
-    TopologyDeviation = 76,
+    TopologyDeviation = 66,
     /// The leader is outside its preferred zones because of a requested transfer, a drain or a rolling restart.
-    LeaderDisplaced = 77,
+    LeaderDisplaced = 67,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
