@@ -31,7 +31,9 @@ impl PlanMembers {
 
 /// Makes the former voters the standbys. A standby that has not become a voter is an ordinary learner from now on.
 pub(crate) fn exchange_roles(catalog: &mut Catalog, index: Index, former_voters: &BTreeSet<NodeId>) {
-    let zones = catalog.zones_of(former_voters);
+    // The spares belong to the former voters' region, so the new leader must not promote them.
+    let is_spare = |node: &&NodeId| catalog.desired_voters().is_some() && catalog.is_spare(**node);
+    let zones = catalog.zones_of(former_voters.iter().chain(catalog.learners.iter().filter(is_spare)));
     let standby = &mut catalog.cluster.standby;
     standby.nodes = former_voters.clone();
     standby.counted = former_voters.clone();

@@ -29,6 +29,8 @@ pub(crate) struct Reconciler {
     present: BTreeMap<NodeId, Instant>,
     /// The roster of the running change, if the leader planned it.
     running: Option<Roster>,
+    /// The time since which a spare of the running change has lagged.
+    lagging_since: Option<Instant>,
     /// The spares of aborted changes, each with the time from which it may be tried again.
     resting: BTreeMap<NodeId, Instant>,
 }
@@ -38,10 +40,18 @@ impl Duty for Reconciler {
         let catalog = view.catalog();
         let dead = self.observe(view);
         let Some((change, record, roster)) = catalog.members_change() else {
+            self.lagging_since = None;
             return self.plan(view, &dead);
         };
         self.running.as_ref()?;
-        let reason = obstacle(view, roster, record.stage)?.to_owned();
+        let lags = record.stage != Stage::Switched
+            && !roster.after.difference(&roster.before).all(|node| is_near(view, *node));
+        self.lagging_since = lags.then(|| self.lagging_since.unwrap_or(view.now));
+        let is_stuck = self
+            .lagging_since
+            .is_some_and(|since| view.now - since >= REPLACE_AFTER);
+        let reason = obstacle(view, roster, record.stage).or(is_stuck.then_some("a new voter does not catch up"))?;
+        let reason = reason.to_owned();
         let step = Step::Abort;
         let body = Body::ChangeStep(ChangeStep { change, step, reason });
         Some(Due::new(body, "aborting a change towards the desired topology"))
@@ -126,13 +136,11 @@ impl Reconciler {
     fn state(&self, view: &LeaderView<'_>, node: NodeId, dead: &BTreeSet<NodeId>) -> Option<State> {
         let catalog = view.catalog();
         if !catalog.voters.contains(&node) {
-            // `caught_up` omits a permanent learner, which verifies its rows only when its promotion is planned.
-            let matched = view.members.iter().find(|member| member.node == node)?.matched?;
             let is_available = catalog.is_spare(node)
                 && !catalog.is_drained(node)
                 && !self.resting.contains_key(&node)
                 && view.now - *self.present.get(&node)? >= SPARE_STABLE
-                && view.summary.applied.0.saturating_sub(matched.0) <= PROMOTE_LAG_MAX
+                && is_near(view, node)
                 && view.summary.tiering.may_vote(node);
             return is_available.then_some(State::Spare);
         }
@@ -161,6 +169,17 @@ impl Reconciler {
             ),
         })
     }
+}
+
+/// Returns whether a member has nearly all applied entries. [`LeaderView::caught_up`] omits a permanent learner, which
+/// verifies its rows only when its promotion is planned.
+fn is_near(view: &LeaderView<'_>, node: NodeId) -> bool {
+    let matched = view
+        .members
+        .iter()
+        .find(|member| member.node == node)
+        .and_then(|member| member.matched);
+    matched.is_some_and(|matched| view.summary.applied.0.saturating_sub(matched.0) <= PROMOTE_LAG_MAX)
 }
 
 /// Returns the time after which an unreachable voter is replaced or demoted.
@@ -214,6 +233,7 @@ mod tests {
         duty: Reconciler,
         catalog: Catalog,
         now: Instant,
+        applied: Index,
     }
 
     fn ids(nodes: [u64; 3]) -> BTreeSet<NodeId> {
@@ -228,14 +248,20 @@ mod tests {
                 ..Catalog::default()
             };
             catalog.cluster.settings.insert(Setting::Voters, 3);
-            let (duty, now) = Default::default();
-            Leader { duty, catalog, now }
+            let (duty, now, applied) = Default::default();
+            Leader {
+                duty,
+                catalog,
+                now,
+                applied,
+            }
         }
 
         fn after(&mut self, time: Duration, down: &[u64]) -> Option<Body> {
             self.now = self.now + time;
             let summary = AppliedSummary {
                 catalog: self.catalog.clone().into(),
+                applied: self.applied,
                 ..AppliedSummary::default()
             };
             let members = [1, 2, 3, 4].map(|node| MemberView {
@@ -290,6 +316,16 @@ mod tests {
             .or_default()
             .drained = true;
         assert_eq!(leader.after(REPLACE_AFTER, &[3]), None);
+    }
+
+    #[test]
+    fn lagging_spare_is_given_up() {
+        let mut leader = Leader::new();
+        leader.start_replacement();
+        leader.catalog.cluster.topology.change = Some(ChangeId(7));
+        leader.applied = Index(PROMOTE_LAG_MAX + 1);
+        assert_eq!(leader.after(Duration::ZERO, &[3]), None);
+        assert!(matches!(leader.after(REPLACE_AFTER, &[3]), Some(Body::ChangeStep(_))));
     }
 
     #[test]

@@ -122,3 +122,18 @@ fn leader_zones_are_validated() {
     update(&mut run, 4, MemberUpdate::Standby { zone: "west".into() });
     assert_eq!(Vec::from_iter(run.machine.catalog().leader_zones()), ["east"]);
 }
+
+#[test]
+fn spares_follow_the_voters_in_a_switchover() {
+    let mut run = with_three_desired();
+    update(&mut run, 4, MemberUpdate::Zone { name: "east-4".into() });
+    update(&mut run, 5, MemberUpdate::Standby { zone: "west".into() });
+    let mut switch = |voters: &[u64], learners: &[u64]| {
+        let plan = PlanMembers::switchover(run.machine.catalog(), "");
+        assert!(matches!(run.control(Body::PlanMembers(plan)), Decision::Planned(_)));
+        run.voters(voters.iter().copied(), learners.iter().copied());
+        spares(&run)
+    };
+    assert_eq!(switch(&[5], &[1, 2, 3, 4]), [0; 0]);
+    assert_eq!(switch(&[1, 2, 3], &[4, 5]), [4]);
+}

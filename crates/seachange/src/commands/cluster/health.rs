@@ -71,6 +71,7 @@ pub(super) fn notes(findings: &[HealthFinding]) -> impl Iterator<Item = String> 
         C::TlsQuietPeriod,
         C::LevelPending,
         C::MembershipPending,
+        C::LeaderDisplaced,
     ];
     let notices = findings.iter().filter(move |it| shown.contains(&it.code));
     notices.map(|notice| {

@@ -265,7 +265,7 @@ fn missing_replacement(old: &str) -> CliError {
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = members_from_leader(&admin).await?;
-    let spares = admin.node_status().await?.topology.unwrap_or_default().spares;
+    let spares = topology(&admin).await.spares;
     let heading = ["id", "name", "votes", "zone", "http", "peer", ""];
     let row = |member: &Member| {
         let votes = match (member.voter, member.learner) {
@@ -285,6 +285,12 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
         ]
     };
     cluster.print(&list, output::table(heading, list.members.iter().map(row)))
+}
+
+/// Returns the desired topology, which is empty if it is unset or unknown. It only supplements the member list.
+async fn topology(admin: &Admin) -> client::wire::Topology {
+    let status = admin.node_status().await.ok();
+    status.and_then(|status| status.topology).unwrap_or_default()
 }
 
 fn remark(member: &Member) -> String {
@@ -333,7 +339,7 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
         return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
     }
     let voters = voter_ids(&list.members, None).len() as u64;
-    let desired = admin.node_status().await?.topology.and_then(|topology| topology.voters);
+    let desired = topology(&admin).await.voters;
     if let Some(desired) = desired.filter(|desired| voters >= *desired) {
         let what = format!("{name} would remain a spare, because the setting voters is {desired}");
         return Err(CliError::failed(what, "Raise it first: seachange settings set voters N.").into());
