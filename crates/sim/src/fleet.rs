@@ -42,6 +42,9 @@ pub type Number = u8;
 /// The machine that founds the first cluster.
 pub const FIRST: Number = 1;
 
+/// The zones of the first cluster's initial voters and standbys, if it has standbys.
+const REGIONS: [&str; 2] = ["east", "west"];
+
 /// The state of a node that the simulator can observe from outside the simulated world.
 #[derive(Default)]
 pub struct Observed {
@@ -152,6 +155,7 @@ pub struct Fleet {
     pub bucket: Option<SimBucket>,
     /// The bucket of tiered storage, if the script enables it. Both clusters use it.
     pub tier: Option<SimBucket>,
+    has_standbys: bool,
     /// The native applications that every node links.
     pub native: Vec<NativeApplication>,
     /// The machines, ordered by number. Invariant: machine `n` is at index `n - 1`.
@@ -167,12 +171,21 @@ impl Fleet {
         let rng = Rng::new(script.seed, "nodes");
         let (nodes, sizes) = (script.nodes, script.sizes);
         let level_max = script.level.map_or(LEVEL_MAX, Level);
-        let machines = (1..=nodes + script.second_nodes).map(|number| {
-            let founder = if number <= nodes { FIRST } else { nodes + 1 };
+        let machines = (1..=script.machines()).map(|number| {
+            let is_standby = number > nodes + script.second_nodes;
+            let founder = if number <= nodes || is_standby {
+                FIRST
+            } else {
+                nodes + 1
+            };
             let mut machine = Machine::new(world, &rng, number, founder, sizes)?;
             machine.config.zone = zone(&script.zones, number);
             if script.founders > 0 && founder == FIRST {
                 machine.set_founders(script.founders)?;
+            }
+            if script.standbys > 0 && founder == FIRST {
+                REGIONS[usize::from(is_standby)].clone_into(&mut machine.config.zone);
+                machine.options.founding.standby = is_standby;
             }
             Ok(Machine { level_max, ..machine })
         });
@@ -192,6 +205,7 @@ impl Fleet {
                 bucket
             }),
             tier: script.tiering.then(|| SimBucket::new(Rng::new(script.seed, "tier"))),
+            has_standbys: script.standbys > 0,
             native: workloads::native_applications(&script.workloads, &script.steps()),
         })
     }
@@ -207,6 +221,26 @@ impl Fleet {
         machine.config.zone = zone(&self.zones, number);
         self.machines.push(machine);
         Some(number)
+    }
+
+    /// Returns whether the first cluster began with standbys.
+    #[must_use]
+    pub fn has_standbys(&self) -> bool {
+        self.has_standbys
+    }
+
+    /// Makes a node of the first cluster join through the other machines in `zone`, and as a standby if it is elsewhere.
+    pub fn join_through(&mut self, number: Number, zone: &str) -> Option<()> {
+        let voters = self
+            .of_cluster(FIRST)
+            .filter(|it| it.zone() == zone && it.number != number);
+        let addresses = voters.map(|machine| Host(machine.number).address(PEER_PORT).to_string().parse().ok());
+        let mut addresses = addresses.collect::<Option<Vec<_>>>()?.into_iter();
+        let machine = self.machine_mut(number).filter(|machine| machine.founder == FIRST)?;
+        machine.config.join = Some(addresses.next()?);
+        machine.options.founding.further_addresses = addresses.collect();
+        machine.options.founding.standby = machine.zone() != zone;
+        Some(())
     }
 
     /// Returns the machine with the given number.

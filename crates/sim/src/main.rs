@@ -152,6 +152,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::Conversions => " --suite conversions",
         Suite::Steps => " --suite steps",
         Suite::Combined => " --suite combined",
+        Suite::Standby => " --suite standby",
         Suite::Disks => " --suite disks",
     };
     let report_progress = |seed: u64, failure: &str| {

@@ -8,9 +8,10 @@ use sha2::{Digest, Sha256};
 use crate::peers::run_checked;
 
 /// The simulator's suites, each with its number of seeds.
-const SUITES: [(&str, u32); 10] = [
+const SUITES: [(&str, u32); 11] = [
     ("combined", 8),
     ("disks", 8),
+    ("standby", 8),
     ("reverts", 4),
     ("steps", 2),
     ("conversions", 2),

@@ -95,6 +95,12 @@ impl DurableLog {
         last.unwrap_or_default().max(self.purged)
     }
 
+    /// Returns the term and the index of the last entry. The term is 0 if that entry was purged.
+    #[must_use]
+    pub fn rank(&self) -> (Term, Index) {
+        (self.entries.get(&self.last()).copied().unwrap_or_default(), self.last())
+    }
+
     fn list_files(&mut self, disk: &Durable<'_>) {
         self.segments.clear();
         self.vote_file = None;

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use ::machine::{Index, Role, StateDigest, Status, Term};
 use machine::log::codec::{Codec, Reader};
+use machine::standby::{Era, Promotion};
 use store::log::{Log, Record, Vote};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::durability::{Commit, Voters};
+use super::forks::{Entries, Forks, promotion_of};
 use crate::fleet::{Machine, Number};
 use crate::world::IncarnationId;
 
@@ -35,8 +37,9 @@ pub struct Watch {
     /// The digest at each index, with the first node that reported it.
     digests: BTreeMap<Index, (StateDigest, Number)>,
     leaders: BTreeMap<Term, Number>,
-    /// The term and hash of each committed entry, with the first node that reported it.
-    log: BTreeMap<Index, (Term, u64, Number)>,
+    /// The committed entries that no promotion has discarded.
+    log: Entries,
+    forks: Forks,
     /// The last committed configuration, with its index.
     voters: (Index, Voters),
     seen: BTreeMap<Number, Seen>,
@@ -51,6 +54,8 @@ pub struct Observation {
     pub elected: bool,
     /// The last committed entry, if no node has reported it before.
     pub commit: Option<Commit>,
+    /// A committed promotion that no node has reported before.
+    pub promotion: Option<Promotion>,
 }
 
 /// An oracle's name, and a description of the violation that it found.
@@ -97,10 +102,11 @@ impl Watch {
         let status = cluster.status();
         let (terms, committed) = (self.leaders.len(), self.committed());
         self.check_leader(number, &status)?;
-        if status.applied != before.applied {
-            self.check_digest(number, &before, &status)?;
-        }
+        let promotion = self.find_promotion(number, before.compared, &status, &log)?;
         let compared = self.compare_log(number, before.compared, &status, &log)?;
+        if status.applied != before.applied {
+            self.check_digest(number, &before, &status, &log)?;
+        }
         if let Some(seen) = self.seen.get_mut(&number) {
             seen.applied = status.applied;
             seen.compared = compared;
@@ -108,8 +114,35 @@ impl Watch {
         Ok(Observation {
             started,
             elected: self.leaders.len() > terms,
-            commit: (self.committed() > committed).then(|| self.last_commit(&log)),
+            commit: (self.committed() > committed || promotion.is_some()).then(|| self.last_commit(&log)),
+            promotion,
         })
+    }
+
+    /// Looks for a new promotion in the committed entries after `from`, and continues with its history.
+    fn find_promotion(
+        &mut self,
+        number: Number,
+        from: Index,
+        status: &Status,
+        log: &Log,
+    ) -> Result<Option<Promotion>, Finding> {
+        let committed = status.committed.max(status.applied);
+        let is_new = |term: Term| Era::of(term) > self.forks.era();
+        if !log.term_at(committed).is_some_and(is_new) {
+            return Ok(None);
+        }
+        let read = |from: Index, last: Index| log.read(from.next().max(log.first()), last.next(), usize::MAX);
+        let records = read(from, committed).unwrap_or_default();
+        let mut new = records.iter().filter(|record| is_new(record.term));
+        let Some((index, promotion)) = new.find_map(|record| Some((record.index, promotion_of(record)?))) else {
+            return Ok(None);
+        };
+        let records = read(from.min(promotion.recovery.committed), index).unwrap_or_default();
+        let first = self.forks.add(&mut self.log, promotion.clone(), &records, number)?;
+        self.digests.split_off(&first);
+        self.voters.0 = self.voters.0.min(Index(first.0 - 1));
+        Ok(Some(promotion))
     }
 
     /// Returns the last committed entry, with the configurations under which it may have been committed. A leader uses
@@ -137,13 +170,17 @@ impl Watch {
         Ok(())
     }
 
-    fn check_digest(&mut self, number: Number, before: &Seen, status: &Status) -> Result<(), Finding> {
+    fn check_digest(&mut self, number: Number, before: &Seen, status: &Status, log: &Log) -> Result<(), Finding> {
         let applied = status.applied;
         if applied < before.applied {
             let what = format!("node {number} went back from entry {} to {applied}", before.applied);
             return Err(("applied in order", what));
         }
         let applied = status.digest_index;
+        let is_retained = |(term, ..): &(Term, u64, Number)| log.term_at(applied) == Some(*term);
+        if !self.forks.is_empty() && !self.log.get(&applied).is_some_and(is_retained) {
+            return Ok(());
+        }
         let (digest, first) = *self.digests.entry(applied).or_insert((status.digest, number));
         if digest != status.digest {
             let what = format!("nodes {first} and {number} have different digests at entry {applied}");
@@ -176,7 +213,10 @@ impl Watch {
 
     fn compare(&mut self, number: Number, record: &Record) -> Result<(), Finding> {
         let found = (record.term, xxh3_64(&record.payload));
-        let (term, hash, first) = *self.log.entry(record.index).or_insert((found.0, found.1, number));
+        let lost = self.forks.branch_of(&self.log, record)?;
+        let is_lost = lost.is_some();
+        let entries = lost.unwrap_or(&mut self.log);
+        let (term, hash, first) = *entries.entry(record.index).or_insert((found.0, found.1, number));
         if (term, hash) != found {
             let what = format!(
                 "entry {} has term {term} on node {first} and term {} on node {number}",
@@ -184,7 +224,7 @@ impl Watch {
             );
             return Err(("committed entries stay", what));
         }
-        if let Some(voters) = voters_of(record).filter(|_| record.index > self.voters.0) {
+        if let Some(voters) = voters_of(record).filter(|_| !is_lost && record.index > self.voters.0) {
             self.voters = (record.index, voters);
         }
         Ok(())

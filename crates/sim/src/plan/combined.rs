@@ -6,6 +6,12 @@ use crate::script::{Action, Event, NodeSelector, Script};
 use crate::workloads::{Operation, Workload};
 use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 
+const DRAWN_SEPARATELY: [Operation; 4] = [
+    Operation::Release,
+    Operation::Hotfix,
+    Operation::Switchover,
+    Operation::Promote,
+];
 /// The operations that may lose acknowledged writes.
 const LOSSY: [Operation; 3] = [Operation::Lose, Operation::Recover, Operation::Restore];
 
@@ -20,8 +26,7 @@ pub fn plan(seed: u64) -> Script {
     let mut plan = Plan::new(rng, nodes + second_nodes, length);
     let share = [250, 500, 750][plan.rng.index(3)];
     let mut enabled = Operation::ALL.to_vec();
-    enabled
-        .retain(|operation| !matches!(operation, Operation::Release | Operation::Hotfix) && plan.rng.per_mille(share));
+    enabled.retain(|operation| !DRAWN_SEPARATELY.contains(operation) && plan.rng.per_mille(share));
     plan.draw_operations(&enabled);
     if plan.rng.per_mille(800) {
         plan.draw_cutovers(&enabled);

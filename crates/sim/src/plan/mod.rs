@@ -12,6 +12,7 @@ mod founding;
 mod migrations;
 mod recoveries;
 mod reverts;
+mod standbys;
 mod takeovers;
 mod tiering;
 
@@ -45,6 +46,8 @@ pub enum Suite {
     Conversions,
     /// Every kind of operation, started while others are open, and checked with a witness application
     Combined,
+    /// Switchovers, and promotions of standbys with faults at each of their steps
+    Standby,
 }
 
 impl Suite {
@@ -66,7 +69,8 @@ impl Suite {
                 workloads: vec![crate::workloads::Workload::Conversions],
                 ..reverts::plan(seed)
             },
-            Suite::Combined => combined::plan(seed),
+            Suite::Combined => standbys::add_to(combined::plan(seed)),
+            Suite::Standby => standbys::plan(seed),
             Suite::Disks => episodes::disks::plan(seed),
         }
     }
@@ -172,6 +176,7 @@ impl Plan {
             seed,
             nodes,
             second_nodes,
+            standbys: 0,
             founders: 0,
             zones: Vec::new(),
             level,
@@ -364,6 +369,7 @@ mod tests {
                 Suite::Backup,
                 Suite::Tiering,
                 Suite::Reverts,
+                Suite::Standby,
             ] {
                 let script = suite.plan(seed);
                 assert_eq!(script, suite.plan(seed));

@@ -50,6 +50,7 @@ impl Run {
             let verb = action.to_string();
             self.acted.push(verb.split(' ').next().unwrap_or_default().to_owned());
         }
+        self.enforce_outage();
     }
 
     /// Performs an action, and returns `None` if it had no target.
@@ -58,6 +59,7 @@ impl Run {
             Action::After(delay, action) => self.schedule(*delay, action),
             Action::Bucket(fault) => self.set_bucket_fault(*fault),
             Action::CutBucket(who) => self.cut_bucket(self.resolve(*who)?),
+            Action::Standby(action) => self.act_on_regions(*action),
             Action::Mark => self.mark(),
             Action::Burst {
                 clients,
@@ -342,6 +344,7 @@ impl Run {
     /// Clears all faults, and starts or resumes every node that was not removed.
     pub(super) fn heal(&mut self) {
         self.network.heal();
+        self.enforce_outage();
         self.set_bucket_fault(crate::world::BucketFault::Sound);
         for number in self.numbers() {
             let Some(machine) = self.fleet.machine(number) else {

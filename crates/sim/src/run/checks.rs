@@ -88,7 +88,11 @@ impl Run {
             self.admissions.lock().check(&cluster.catalog())?;
             self.tolerance.check(&cluster.catalog(), self.world.now())?;
         }
-        self.fire_milestones(machine.number);
+        let number = machine.number;
+        if self.fleet.has_standbys() {
+            self.check_promotions(number, changes.promotion)?;
+        }
+        self.fire_milestones(number);
         Ok(())
     }
 
@@ -110,20 +114,24 @@ impl Run {
 
     /// Checks the warnings and errors that the last step has logged.
     pub(super) fn check_logged_errors(&mut self, incarnation: IncarnationId) -> Result<(), Finding> {
-        let node = || self.fleet.of_incarnation(incarnation);
         if let Some(warning) = logged_errors::take_warning()
-            && let Some(machine) = node()
+            && let Some(machine) = self.fleet.of_incarnation(incarnation)
         {
             machine.observed.lock().warning = Some(warning);
         }
         for LogEvent { code, text } in logged_errors::take() {
-            let number = node().map_or(0, |machine| machine.number);
+            let number = self
+                .fleet
+                .of_incarnation(incarnation)
+                .map_or(0, |machine| machine.number);
             let violation = |oracle| Err((oracle, format!("node {number}: {text}")));
             let is_poison = self.poisoned && code == log_code::ENTRY_FAILED;
             if code == logged_errors::LOG_REVERTED {
                 if self.damage.log.is_empty() {
                     return violation("follower logs never revert");
                 }
+            } else if code == log_code::HISTORY_CONFLICT && self.may_have_diverged(number) {
+                tracing::info!("node {number} has entries that a promotion has discarded");
             } else if code == log_code::HISTORY_CONFLICT && self.only_copy.is_none_or(|(holder, _)| holder != number) {
                 return violation("no conflict without a cause");
             } else if self.damage.is_unplanned(number, &code) {
@@ -131,7 +139,7 @@ impl Run {
             } else if self.excused.is_empty() && !is_poison {
                 return violation("no unexpected errors");
             }
-            if let Some(machine) = node() {
+            if let Some(machine) = self.fleet.of_incarnation(incarnation) {
                 machine.observed.lock().error_codes.insert(code);
             }
         }

@@ -11,7 +11,7 @@ use super::members::{RECOVERY_MAX, recover_from};
 use crate::fleet::{FIRST, Number, data, name};
 use crate::oracles::staleness::Staleness;
 use crate::oracles::watch::Finding;
-use crate::script::{Area, NodeSelector};
+use crate::script::{Area, NodeSelector, StandbyAction};
 use crate::workloads::Operation;
 use crate::world::SimDisk;
 
@@ -50,18 +50,39 @@ fn open_states(catalog: &Catalog) -> BTreeSet<&'static str> {
 
 impl Run {
     pub(super) fn start_operation(&mut self, operation: Operation) -> Option<()> {
+        let start = |run: &mut Run| match operation {
+            Operation::Members => run.add_voter(),
+            Operation::Lose if run.standbys.has_outage() => None,
+            Operation::Lose => run.destroy_source(),
+            Operation::Recover => run.recover_cluster(run.living_server()?),
+            Operation::Restore => run.restore_first_cluster(),
+            _ => Some(()),
+        };
+        match operation {
+            Operation::Switchover => self.act_on_regions(StandbyAction::SwitchOver),
+            Operation::Promote => {
+                self.act_on_regions(StandbyAction::CutRegion(None))?;
+                self.act_on_regions(StandbyAction::Promote(None))
+            }
+            _ => {
+                self.note_overlap(operation, start)?;
+                self.workloads.queue_operation(operation)
+            }
+        }
+    }
+
+    /// Calls `start`, and records the states in which it has started the operation.
+    pub(super) fn note_overlap(
+        &mut self,
+        operation: Operation,
+        start: impl FnOnce(&mut Run) -> Option<()>,
+    ) -> Option<()> {
         let founders = self.fleet.founders().into_iter();
         let catalogs = founders.filter_map(|founder| Some(self.newest(founder)?.catalog()));
         let open: BTreeSet<_> = catalogs.flat_map(|catalog| open_states(&catalog)).collect();
-        match operation {
-            Operation::Members => self.add_voter()?,
-            Operation::Lose => self.destroy_source()?,
-            Operation::Recover => self.recover_cluster(self.living_server()?)?,
-            Operation::Restore => self.restore_first_cluster()?,
-            _ => {}
-        }
+        start(self)?;
         self.overlaps.extend(open.into_iter().map(|state| (operation, state)));
-        self.workloads.queue_operation(operation)
+        Some(())
     }
 
     fn living_server(&self) -> Option<Number> {

@@ -31,6 +31,7 @@ impl Run {
         self.triggers.cancel();
         self.heal();
         self.network.reset_half_open();
+        self.conclude_standbys()?;
         if self.workloads.is_combined() {
             return self.conclude_combined();
         }

@@ -38,6 +38,7 @@ fn holds(event: Event, catalog: &Catalog, status: &Status) -> bool {
         Event::Append | Event::AppendAck | Event::Ack | Event::Vote | Event::Election | Event::Start | Event::Exit => {
             false
         }
+        Event::Promised | Event::PromotionAppended | Event::Promoted => false,
         Event::TakeoverPlanned => catalog.takeover().is_some(),
         Event::Fenced => matches!(serving, Serving::Fenced { .. }),
         Event::FenceRecorded => matches!(serving, Serving::TakingOver { .. }),

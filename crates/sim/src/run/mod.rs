@@ -18,6 +18,7 @@ mod recovery;
 mod replay_check;
 mod round_trips;
 mod shows;
+mod standby;
 mod tiering;
 mod topology;
 mod triggers;
@@ -46,7 +47,7 @@ use crate::oracles::tolerance::Tolerance;
 use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
-use crate::script::{Action, Event, Script, Statement};
+use crate::script::{Action, Condition, Event, Script, Statement};
 use crate::workloads::{Operation, Workloads};
 use crate::world::{Host, Incarnation, IncarnationId, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
 
@@ -128,6 +129,7 @@ struct Run {
     /// The node that alone has a committed entry, and that entry.
     only_copy: Option<(Number, (machine::Index, machine::Term))>,
     triggers: triggers::Triggers,
+    standbys: standby::Standbys,
     /// The process of the burst clients, and their random number generator.
     bursts: (Incarnation, Rng),
     /// The last log index in the saved copy of each node's disk.
@@ -181,7 +183,7 @@ fn known_addresses(script: &Script, fleet: &Fleet) -> Vec<String> {
             Statement::Now(Action::JoinAsLearner) | Statement::At(_, Action::JoinAsLearner)
         )
     };
-    let later = (script.nodes + script.second_nodes + 1..).zip(script.statements.iter().filter(follows));
+    let later = (script.machines() + 1..).zip(script.statements.iter().filter(follows));
     let later = later.map(|(number, _)| Host(number).address(HTTP_PORT).to_string());
     fleet.addresses(FIRST).into_iter().chain(later).collect()
 }
@@ -239,6 +241,7 @@ impl Run {
             availability: Default::default(),
             only_copy: None,
             triggers: triggers::Triggers::default(),
+            standbys: standby::Standbys::default(),
             bursts,
             copies: BTreeMap::new(),
             acknowledged: 0,
@@ -277,6 +280,11 @@ impl Run {
                 Statement::Wait(time) => self.advance(self.world.now() + time)?,
                 Statement::Await(event, limit) => self.await_event(event, limit)?,
                 Statement::Until(condition) => {
+                    if condition == Condition::Standbys {
+                        self.triggers.cancel();
+                        self.heal();
+                        self.conclude_standbys()?;
+                    }
                     if !self.until(UNTIL_MAX, |run| run.is_met(&condition))? {
                         let what = format!("timed out waiting for: {condition}. {}", self.workloads.describe());
                         return Err(("liveness", what));
@@ -294,7 +302,7 @@ impl Run {
 
     fn set_up(&mut self, script: &Script) -> Result<(), Finding> {
         self.fleet.serves_kafka = script.workloads.iter().any(|workload| workload.uses_kafka());
-        for number in 1..=script.nodes + script.second_nodes {
+        for number in 1..=script.machines() {
             self.fleet.start(number);
             // The first node of each cluster founds it, and the others join through that node.
             self.advance(self.world.now() + SECOND / 10)?;
@@ -320,6 +328,7 @@ impl Run {
             Some(Err(error)) => return Err(("set-up", format!("{error:#}"))),
             None => return Err(("set-up", "the cluster was not set up in time".to_owned())),
         }
+        self.await_standbys()?;
         self.start_workloads(script)?;
         if !is_combined {
             self.start_clients(script)?;
@@ -441,6 +450,7 @@ impl Run {
             "client" => self.check_client()?,
             _ => {}
         }
+        self.check_standbys(incarnation, name)?;
         self.workloads.check()?;
         self.check_progress()
     }
@@ -463,6 +473,9 @@ impl Run {
         let Some(machine) = self.fleet.machine(number) else {
             return Ok(());
         };
+        if machine.was_removed() && self.fleet.has_standbys() && machine.founder == FIRST {
+            return self.rejoin(number);
+        }
         if machine.was_removed() {
             self.removed.insert(number);
             self.record_removal(number);
@@ -480,6 +493,9 @@ impl Run {
         // A node that was still stopping when it was started, or when the faults ended, must be restarted too.
         if reason.is_some() || machine.powered_off || machine.should_run || self.faults_ended {
             self.to_start.push((self.world.now() + RESTART_DELAY, number));
+        }
+        if machine.failed_to_join() {
+            self.update_join(number);
         }
         // Only a node that has lost its vote at level 1 asks for an operator.
         if reason.is_some_and(|reason| reason.contains("seachange rebuild")) {

@@ -36,6 +36,7 @@ impl Run {
                 self.serving() == Some(if *is_second { self.second_founder() } else { None }.unwrap_or(FIRST))
             }
             Condition::Workloads(count) => self.workloads.have_completed(*count),
+            Condition::Standbys => self.are_standbys_ready(),
             Condition::Steps => self.workloads.have_completed_steps(),
             Condition::Following => self.follows(),
             Condition::Acknowledged(count) => self.shared.history.lock().acknowledged >= *count,
@@ -101,6 +102,7 @@ impl Run {
             Topic::OnlyCopy => self.show_only_copy()?,
             Topic::Backup => self.show_backup()?,
             Topic::Tiering => self.show_tiering()?,
+            Topic::Standbys => self.show_standbys().unwrap_or_default(),
             Topic::Verdict => {
                 self.settle_and_check()?;
                 vec!["all checks passed".to_owned()]

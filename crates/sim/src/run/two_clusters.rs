@@ -32,10 +32,10 @@ impl Run {
         }
     }
 
-    /// Returns the node of a cluster with the highest applied index.
+    /// Returns the node of a cluster with the highest applied index in the latest epoch.
     pub(super) fn newest(&self, founder: Number) -> Option<Arc<dyn Cluster>> {
         let serving = self.fleet.of_cluster(founder).filter_map(Machine::cluster);
-        serving.max_by_key(|cluster| cluster.status().applied)
+        serving.max_by_key(|cluster| (cluster.catalog().epoch(), cluster.status().applied))
     }
 
     /// Returns a node of the cluster that is not serving the clients, if there is one.

@@ -9,7 +9,7 @@ use crate::workloads::{Target, Workload, calls, releases, witness};
 use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
-const HOST_FIRST: u8 = 90;
+pub(super) const HOST_FIRST: u8 = 90;
 /// The machine of the reverts workload. The host number that follows from its position belongs to the stream reader.
 const REVERTS_HOST: Host = Host(87);
 /// Operations that each workload must complete after the faults have ended.

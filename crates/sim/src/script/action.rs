@@ -1,7 +1,7 @@
 use std::fmt;
 
-use super::Event;
 use super::write::Seconds;
+use super::{Event, StandbyAction};
 use crate::fleet::Number;
 use crate::workloads::{MigrationStep, Operation};
 use crate::world::{FileKind, Nanos};
@@ -209,6 +209,8 @@ pub enum Action {
     /// Stops every node, recovers the cluster from the founder even if it lags, and replaces the other nodes with empty
     /// ones.
     RecoverFounder,
+    /// Performs an action on the regions of a cluster with standbys.
+    Standby(StandbyAction),
     /// Starts a client that opens sessions continuously.
     OpenSessions,
     /// Clears all faults and starts every stopped node.
@@ -285,6 +287,7 @@ impl fmt::Display for Action {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Action::After(time, action) => write!(out, "after {} {action}", Seconds(*time)),
+            Action::Standby(action) => action.fmt(out),
             Action::Mark => out.write_str("mark"),
             Action::Burst {
                 clients,

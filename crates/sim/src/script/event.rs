@@ -41,6 +41,12 @@ pub enum Event {
     JointAppended,
     /// The final configuration is appended.
     FinalAppended,
+    /// A standby has durably promised a new era.
+    Promised,
+    /// The standby with the latest log has appended a promotion.
+    PromotionAppended,
+    /// A promotion is committed.
+    Promoted,
 }
 
 impl Event {
@@ -73,6 +79,9 @@ impl Event {
         Event::FinalAppended,
     ];
 
+    /// The steps of a promotion, in order.
+    pub const PROMOTION: [Event; 3] = [Event::Promised, Event::PromotionAppended, Event::Promoted];
+
     pub(super) fn name(self) -> &'static str {
         match self {
             Event::Append => "append",
@@ -92,6 +101,9 @@ impl Event {
             Event::MembersSwitched => "members-switched",
             Event::JointAppended => "joint-appended",
             Event::FinalAppended => "final-appended",
+            Event::Promised => "promised",
+            Event::PromotionAppended => "promotion-appended",
+            Event::Promoted => "promoted",
         }
     }
 }

@@ -20,11 +20,13 @@
 mod action;
 mod event;
 mod read;
+mod standby;
 mod write;
 
 pub use action::{Action, Area, NodeSelector, Port};
 pub use event::Event;
 pub use read::Error;
+pub use standby::StandbyAction;
 
 use crate::fleet::{Number, Sizes};
 use crate::workloads::{MigrationStep, Workload};
@@ -42,6 +44,8 @@ pub struct Script {
     /// The number of nodes in the second cluster, which may take over. They are numbered after the nodes of the first
     /// cluster.
     pub second_nodes: Number,
+    /// The number of standbys of the first cluster. They are numbered after the nodes of both clusters.
+    pub standbys: Number,
     /// The number of founders. If it is not 0, every node has the same configuration, with `--bootstrap` and the first
     /// nodes in `--join`. The statements before [`Statement::SetUp`] then run while the cluster forms.
     pub founders: Number,
@@ -116,6 +120,9 @@ pub enum Condition {
     Workloads(u64),
     /// The migration workload has performed and verified every queued step.
     Steps,
+    /// Any outage has ended with its promotion, and the other region has counted standbys. Unlike the other conditions,
+    /// this one makes the operator act, and ends all faults.
+    Standbys,
 }
 
 /// A report that a `show` statement prints.
@@ -153,6 +160,8 @@ pub enum Topic {
     Backup,
     /// Whether events were offloaded and objects deleted, once every node is within its local retention.
     Tiering,
+    /// The epoch, the voters and the counted standbys.
+    Standbys,
     /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
     /// Checks that a command succeeds within this time.
@@ -166,6 +175,12 @@ pub enum Topic {
 }
 
 impl Script {
+    /// Returns the initial number of machines.
+    #[must_use]
+    pub fn machines(&self) -> Number {
+        self.nodes + self.second_nodes + self.standbys
+    }
+
     /// Returns the steps that the script queues for the migration workload.
     #[must_use]
     pub fn steps(&self) -> Vec<MigrationStep> {
@@ -191,6 +206,7 @@ impl Default for Script {
             seed: 1,
             nodes: 3,
             second_nodes: 0,
+            standbys: 0,
             founders: 0,
             zones: Vec::new(),
             level: None,

@@ -2,7 +2,7 @@ use std::str::FromStr;
 
 use client::wire::Stage;
 
-use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, Statement, Topic};
+use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, StandbyAction, Statement, Topic};
 use crate::workloads::{MigrationStep, Operation, Workload};
 use crate::world::{BucketFault, FileKind, Nanos, SECOND};
 
@@ -54,6 +54,7 @@ impl Script {
             ["---"] => *in_body = true,
             ["seed", value] => self.seed = number(value)?,
             ["nodes", value] => self.nodes = number(value)?,
+            ["standbys", value] => self.standbys = number(value)?,
             ["beside", value] => self.second_nodes = number(value)?,
             ["founders", value] => self.founders = number(value)?,
             ["zones", ref zones @ ..] => self.zones = owned(zones),
@@ -133,7 +134,13 @@ fn operation(word: &str) -> ParseResult<Operation> {
 }
 
 fn event(word: &str) -> ParseResult<Event> {
-    let all = [&Event::TAKEOVER[..], &Event::MEMBERS, &Event::CONSENSUS].concat();
+    let all = [
+        &Event::TAKEOVER[..],
+        &Event::MEMBERS,
+        &Event::PROMOTION,
+        &Event::CONSENSUS,
+    ]
+    .concat();
     let found = all.into_iter().find(|event| event.name() == word);
     found.ok_or_else(|| format!("{word:?} is not an event"))
 }
@@ -300,7 +307,7 @@ fn operator_action(words: &[&str]) -> ParseResult<Action> {
         ["recover-founder"] => Action::RecoverFounder,
         ["open-sessions"] => Action::OpenSessions,
         ["recover", node] => Action::Recover(node_selector(node)?),
-        [..] => return Err("unknown action, or invalid arguments".to_owned()),
+        [..] => Action::Standby(StandbyAction::parse(words).ok_or("unknown action, or invalid arguments")?),
     };
     Ok(action)
 }
@@ -321,6 +328,7 @@ fn condition(words: &[&str]) -> ParseResult<Condition> {
         ["served", "here"] => Condition::ServedBySecond(false),
         ["served", "beside"] => Condition::ServedBySecond(true),
         ["workloads", count] => Condition::Workloads(number(count)?),
+        ["standbys"] => Condition::Standbys,
         ["steps"] => Condition::Steps,
         ["following"] => Condition::Following,
         ["acknowledged", count] => Condition::Acknowledged(number(count)?),
@@ -351,6 +359,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["round-trips", time] => Topic::RoundTrips(seconds(time)?),
         ["full-quorum"] => Topic::FullQuorum,
         ["only-copy"] => Topic::OnlyCopy,
+        ["standbys"] => Topic::Standbys,
         ["verdict"] => Topic::Verdict,
         [..] => return Err("unknown topic for show".to_owned()),
     };

@@ -27,6 +27,7 @@ impl fmt::Display for Condition {
             Condition::ServedBySecond(false) => out.write_str("served here"),
             Condition::ServedBySecond(true) => out.write_str("served beside"),
             Condition::Workloads(count) => write!(out, "workloads {count}"),
+            Condition::Standbys => out.write_str("standbys"),
             Condition::Steps => out.write_str("steps"),
             Condition::Following => out.write_str("following"),
             Condition::Acknowledged(count) => write!(out, "acknowledged {count}"),
@@ -57,6 +58,7 @@ impl fmt::Display for Topic {
             Topic::RoundTrips(time) => write!(out, "round-trips {}", Seconds(*time)),
             Topic::FullQuorum => out.write_str("full-quorum"),
             Topic::OnlyCopy => out.write_str("only-copy"),
+            Topic::Standbys => out.write_str("standbys"),
             Topic::Verdict => out.write_str("verdict"),
         }
     }
@@ -88,6 +90,9 @@ impl fmt::Display for Script {
         writeln!(out, "seed {}\nnodes {}", self.seed, self.nodes)?;
         if self.second_nodes > 0 {
             writeln!(out, "beside {}", self.second_nodes)?;
+        }
+        if self.standbys > 0 {
+            writeln!(out, "standbys {}", self.standbys)?;
         }
         if self.founders > 0 {
             writeln!(out, "founders {}", self.founders)?;

@@ -75,6 +75,10 @@ operations! {
     Recover "recover";
     /// Restores the first cluster from its continuous backup.
     Restore "restore";
+    /// Exchanges the first cluster's voters and standbys.
+    Switchover "switchover";
+    /// Cuts off the first cluster's voters, and promotes its standbys.
+    Promote "promote";
 }
 
 impl Witness<'_> {
@@ -100,7 +104,7 @@ impl Witness<'_> {
     pub(super) async fn perform(&self, operation: Operation, is_final: bool) -> Result<(), Finding> {
         let result = match operation {
             Operation::Lose => self.survive().await,
-            Operation::Recover | Operation::Restore => self.follow_rewind().await,
+            Operation::Recover | Operation::Restore | Operation::Promote => self.follow_rewind().await,
             _ => match self.clusters.serving().await {
                 Some(serving) => self.attempt(operation, serving, is_final).await,
                 None => Err(anyhow::anyhow!("no cluster serves")),
@@ -145,6 +149,7 @@ impl Witness<'_> {
             Operation::FinalizeCutover => self.finalize_cutover(serving).await,
             // The run performs these.
             Operation::Members | Operation::Lose | Operation::Recover | Operation::Restore => Ok(()),
+            Operation::Switchover | Operation::Promote => Ok(()),
         }
     }
 
