@@ -16,6 +16,7 @@ use crate::peer::frames::CallFailure;
 use crate::state::lifecycle::Lifecycle;
 
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const FENCED: &str = "this node takes part in a promotion of the standbys, and no longer follows the previous voters";
 
 #[derive(Clone)]
 pub struct EraFence {
@@ -34,6 +35,10 @@ impl Drop for Pass {
     }
 }
 
+fn era_of(vote: Vote) -> Era {
+    Era::of(Term(vote.leader_id.term))
+}
+
 impl EraFence {
     pub fn new(group: Group, lifecycle: Lifecycle) -> EraFence {
         EraFence {
@@ -50,19 +55,27 @@ impl EraFence {
 
     /// Returns the era of this node's Raft term.
     pub fn entered(&self) -> Era {
-        Era::of(Term(self.group.vote().leader_id.term))
+        era_of(self.group.vote())
     }
 
     pub(super) fn admit(&self, sender: Vote) -> Result<Pass, CallFailure> {
         // Count first. A promise that this check misses then waits for the pass.
         self.passing.fetch_add(1, Ordering::SeqCst);
         let pass = Pass(self.passing.clone());
-        if Era::of(Term(sender.leader_id.term)) < self.era() {
-            return Err(CallFailure::new(
-                "this node takes part in a promotion of the standbys, and no longer follows the previous voters",
-            ));
+        if era_of(sender) < self.era() {
+            return Err(CallFailure::new(FENCED));
         }
         Ok(pass)
+    }
+
+    /// Fails if a response to `sender` would reveal the term of `own`.
+    ///
+    /// A standby without a promise enters an era through a request, which can overtake one that was admitted before it.
+    pub(super) fn conceal(own: Vote, sender: Vote) -> Result<(), CallFailure> {
+        if era_of(sender) < era_of(own) {
+            return Err(CallFailure::new(FENCED));
+        }
+        Ok(())
     }
 
     /// Waits until every request that was admitted before a promise is in openraft's queue.

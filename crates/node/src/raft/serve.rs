@@ -19,7 +19,7 @@ use super::era_fence::EraFence;
 use super::group::Group;
 use super::history_guard::HistoryGuard;
 use super::succession::Succession;
-use super::types::{Entry, Payload, Types};
+use super::types::{Entry, Payload, Types, Vote};
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::peer::frames::{CallFailure, invalid};
@@ -119,9 +119,12 @@ impl PeerService {
                 let _pass = self.fence.admit(request.vote)?;
                 self.admit(&request, body.len()).map_err(CallFailure::new)?;
                 self.group.record_heartbeat(request.vote);
+                let sender = request.vote;
                 let response = raft.append_entries(request).await.map_err(CallFailure::new)?;
-                let response = response.map_or_else(AppendResponse::from, |_| AppendResponse::Success);
-                Ok(codec::encode_append_response(&response))
+                respond(
+                    &response.map_or_else(AppendResponse::from, |_| AppendResponse::Success),
+                    sender,
+                )
             }
             Kind::Vote | Kind::PreVote => {
                 let request = codec::decode_vote(&body, self.group.vote()).map_err(CallFailure::new)?;
@@ -142,6 +145,7 @@ impl PeerService {
                     _ => (raft.vote(request.clone()).await, &metrics.votes),
                 };
                 let mut response = response.map_err(CallFailure::new)?;
+                EraFence::conceal(response.vote, request.vote)?;
                 if kind == Kind::PreVote {
                     response.vote_granted = self.succession.evidence.grants(&request, &response);
                 }
@@ -192,13 +196,16 @@ impl PeerService {
             Some((next, (waiting, fence, Some(pass))))
         });
         let mut responses = std::pin::pin!(self.group.handle().stream_append(waiting));
+        let sender = codec::decode_append(&first.body)
+            .map_err(|error| invalid(error.to_string()))?
+            .vote;
         let incoming = receive_appends(first, read, requests, self);
         let outgoing = async {
             let mut out = BytesMut::new();
             while let Some(response) = responses.next().await {
                 let response = response.map_err(io::Error::other)?;
                 let response = response.map_or_else(AppendResponse::from, AppendResponse::PartialSuccess);
-                let body = codec::encode_append_response(&response);
+                let body = respond(&response, sender).map_err(refused)?;
                 frames::put(&Frame::new(Kind::Response, 0, body), &mut out);
                 write.write_all(&out).await?;
                 write.flush().await?;
@@ -214,6 +221,18 @@ impl PeerService {
             futures::future::Either::Right((ended, _)) => ended,
         }
     }
+}
+
+/// Encodes the response to an append request of `sender`.
+fn respond(response: &AppendResponse, sender: Vote) -> Result<Vec<u8>, CallFailure> {
+    if let AppendResponse::HigherVote(own) = response {
+        EraFence::conceal(*own, sender)?;
+    }
+    Ok(codec::encode_append_response(response))
+}
+
+fn refused(error: CallFailure) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, error)
 }
 
 /// Returns whether this node has enough disk space for an append request. Heartbeats are always accepted.
@@ -249,7 +268,6 @@ async fn receive_appends(
             return Err(invalid("received an unexpected kind of frame in an append stream"));
         }
         let request = codec::decode_append(&frame.body).map_err(|error| invalid(error.to_string()))?;
-        let refused = |error: CallFailure| io::Error::new(io::ErrorKind::PermissionDenied, error);
         drop(service.fence.admit(request.vote).map_err(refused)?);
         service.admit(&request, frame.body.len())?;
         if requests.send(request).await.is_err() {
