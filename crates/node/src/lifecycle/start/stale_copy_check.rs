@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use environment::{Environment, Listener, timeout};
 use futures::future::{join, join_all};
 use machine::log::codec::Codec;
+use machine::standby::Era;
 use machine::{Catalog, Feature, Index, NodeId, Term};
 use store::format::identity::StoredIdentity;
 use store::log::{Log, Vote};
@@ -118,8 +119,14 @@ pub async fn check(
         .reject_during(listener, gathering)
         .await?;
 
+    // An old voter must not learn the term of a promotion, and a standby that is still replaying cannot tell who asks.
+    let era = Era::of(saved_term.max(last_term)).max(lifecycle.promises().era());
+    let probed = reports
+        .terms
+        .into_values()
+        .filter(|term| is_copy || Era::of(*term) <= era);
+    let terms = probed.chain(reports.confirmed);
     // An installed snapshot can end in a later term than the saved vote.
-    let terms = reports.terms.into_values().chain(reports.confirmed);
     let term = terms.fold(last_term, Term::max);
     adopt_term(log, term)?;
     if is_copy {
