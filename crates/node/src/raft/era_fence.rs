@@ -4,13 +4,14 @@
 //! overwrites the promoted log.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use machine::Term;
 use machine::standby::Era;
+use machine::{Index, Term};
+use store::log::Record;
 
-use super::group::Group;
+use super::group::{Group, GroupError};
 use super::types::Vote;
 use crate::peer::frames::CallFailure;
 use crate::state::lifecycle::Lifecycle;
@@ -24,6 +25,8 @@ pub struct EraFence {
     lifecycle: Lifecycle,
     /// The number of requests that have passed the fence, and may not have reached openraft's core.
     passing: Arc<AtomicUsize>,
+    /// The number of the last era in which this process has begun to write as a candidate. openraft reports it only later.
+    forced: Arc<AtomicU64>,
 }
 
 /// The right to hand one request to openraft.
@@ -45,6 +48,7 @@ impl EraFence {
             group,
             lifecycle,
             passing: Arc::default(),
+            forced: Arc::default(),
         }
     }
 
@@ -55,7 +59,25 @@ impl EraFence {
 
     /// Returns the era of this node's Raft term.
     pub fn entered(&self) -> Era {
-        era_of(self.group.vote())
+        let number = self.forced.load(Ordering::SeqCst);
+        era_of(self.group.vote()).max(Era { number })
+    }
+
+    /// Enters `era`, and durably appends `records` after `previous`. A concurrent promise waits, and reports them.
+    ///
+    /// # Errors
+    /// Fails if the node has promised a later era, if its log lacks `previous`, or if Raft has stopped.
+    pub async fn force_append(
+        &self,
+        era: Era,
+        previous: (Index, Term),
+        records: Vec<Record>,
+        are_committed: bool,
+    ) -> Result<(), GroupError> {
+        let pass = self.admit(Vote::new(era.first_term().0, 0));
+        let _pass = pass.map_err(|_| GroupError::Refused("another promotion has overtaken this one".to_owned()))?;
+        self.forced.fetch_max(era.number, Ordering::SeqCst);
+        self.group.force_append(era, previous, records, are_committed).await
     }
 
     pub(super) fn admit(&self, sender: Vote) -> Result<Pass, CallFailure> {

@@ -50,7 +50,7 @@ impl Group {
     ///
     /// # Errors
     /// Fails if the node is in a later term, if its log lacks `previous`, or if Raft has stopped.
-    pub async fn force_append(
+    pub(super) async fn force_append(
         &self,
         era: Era,
         previous: (Index, Term),

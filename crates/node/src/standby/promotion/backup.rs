@@ -95,7 +95,7 @@ impl Promoter {
                 .map_or(previous, |record| (record.index, record.term));
             let is_new = |record: &&store::log::Record| self.log.term_at(record.index) != Some(record.term);
             let added = page.records.iter().filter(is_new).count() as u64;
-            let appended = self.group.force_append(era, previous, page.records, true).await;
+            let appended = self.fence.force_append(era, previous, page.records, true).await;
             appended.map_err(|error| Error::Incomplete(error.to_string()))?;
             (previous, *entries) = (last, *entries + added);
             if removal.is_some() {

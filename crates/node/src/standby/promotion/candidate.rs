@@ -153,7 +153,7 @@ impl Promoter {
         let records = self.records(era, &view, &plan, request);
         let records =
             records.ok_or_else(|| PromotionError::refused("a new voter is not a member in the latest log"))?;
-        let appended = self.group.force_append(era, view.tail.last, records, false).await;
+        let appended = self.fence.force_append(era, view.tail.last, records, false).await;
         appended.map_err(PromotionError::interrupted)?;
         warn!(epoch = report.epoch, held = %report.held, "promoting the standbys");
         self.group.campaign().await;
