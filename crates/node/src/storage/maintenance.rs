@@ -9,6 +9,7 @@ use bytes::Bytes;
 use environment::channel::{mpsc, oneshot};
 use environment::metrics::Counter;
 use environment::{Environment, Instant};
+use machine::standby::Era;
 use machine::{ClusterId, Index, NodeId, Offset, ReadError, Scanned, Stop};
 use parking_lot::Mutex;
 use store::snapshot::Header;
@@ -520,10 +521,17 @@ impl Maintenance {
         applied
     }
 
+    /// Returns the highest era that this node has promised or entered.
+    fn era(&self) -> Era {
+        let term = self.0.retained.log().read_vote().map(|vote| vote.term);
+        Era::of(term.unwrap_or_default()).max(self.0.lifecycle.promises().era())
+    }
+
     async fn fetch(&self, offer: Offer) {
         let shared = &*self.0;
         info!(applied = %shared.applied_state.summary().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
         let hello = Hello::new(shared.cluster, shared.node);
+        let era = self.era();
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
             let committed = history::last_committed(shared.retained.log(), shared.applied_state.applied.get());
@@ -534,7 +542,8 @@ impl Maintenance {
         };
         match fetched.await {
             // The leader may have had the entries after all, in which case the node has caught up from the log.
-            Ok(header) if header.index <= shared.applied_state.summary().applied => {
+            // After a promise, the snapshot of an old voter could replace entries of the new epoch.
+            Ok(header) if header.index <= shared.applied_state.summary().applied || self.era() > era => {
                 info!(index = %header.index, "the fetched snapshot is no longer needed");
                 shared.fetching.store(false, Ordering::Release);
                 self.discard_download();

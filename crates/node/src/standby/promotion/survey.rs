@@ -36,6 +36,9 @@ impl Promoter {
             () if self.maintenance.lifecycle().votes_from().is_some() => {
                 Some("it was rebuilt, and has not caught up yet".to_owned())
             }
+            () if self.maintenance.lifecycle().metadata().repair.is_some() => {
+                Some("it is restarting to replace its data".to_owned())
+            }
             () if summary.catalog.cluster.level > self.group.level_max() => Some("its binary is too old".to_owned()),
             () => None,
         };
