@@ -43,6 +43,16 @@ impl Promoter {
     /// Replaces the estimates that depend on entries which were not applied before the promotion.
     pub(super) fn complete_report(&self, report: &mut PromotionReport) {
         let catalog = self.applied_state.catalog();
+        // A concurrent promotion may have been committed in place of this node's.
+        let promoted = catalog.cluster.standby.promotions.last();
+        if let Some((promoted, recovered)) = promoted.zip(catalog.cluster.members.recoveries.last())
+            && recovered.request.survivor != self.group.node()
+        {
+            report.source = catalog.node_name(recovered.request.survivor);
+            report.held = recovered.request.held;
+            report.held_time = promoted.time;
+            report.voters = names(&catalog, &catalog.voters);
+        }
         report.are_calls_paused = catalog.cluster.calls.is_paused;
         report.reused_offsets = reused_offsets(&catalog, &self.applied_state.ends_before_promotion.lock());
     }
