@@ -70,7 +70,8 @@ impl Promoter {
             };
             let others = voters.iter().copied().filter(|voter| *voter != me);
             let mut probes: FuturesUnordered<_> = others.map(probe).collect();
-            let mut running = 0;
+            // During a switchover, this standby may be one of the voters.
+            let mut running = usize::from(voters.contains(&me));
             while let Some((node, response)) = probes.next().await {
                 match response {
                     Ok(_) => return Some(node),
