@@ -318,6 +318,29 @@ groups:
           summary: "{{ $labels.application }} has failed calls to {{ $labels.endpoint }} in cluster {{ $labels.cluster }}"
           runbook: "docs/guides/calls.md#monitoring"
 
+      - alert: SeachangeStandbyLags
+        expr: max by (cluster, peer) (seachange_standby_lag_seconds * on (job, instance) group_left (cluster) seachange_node_info) > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "standby {{ $labels.peer }} of cluster {{ $labels.cluster }} is more than 10 seconds behind"
+          runbook: "docs/guides/monitoring.md#standbys"
+
+      - alert: SeachangeStandbyNotReady
+        expr: seachange_standby_obstacles > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "standby {{ $labels.instance }} could not take over ({{ $labels.kind }})"
+          runbook: "docs/guides/monitoring.md#standbys"
+
+      - alert: SeachangeStandbySuspended
+        expr: max by (cluster) (seachange_standby_suspended * on (job, instance) group_left (cluster) seachange_node_info) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.cluster }} has suspended service, because its standbys exceed standby-lag-max-ms"
+          runbook: "docs/guides/monitoring.md#standbys"
+
       - alert: SeachangeSplitBrain
         expr: seachange_migration_problems{code="split_brain"} > 0
         labels: {severity: critical}

@@ -55,6 +55,42 @@ tests:
               summary: "node a:1 found a gap in the backup"
               runbook: "docs/runbooks/failing-backup.md#gaps"
 
+  - name: one standby lacks an endpoint, and then the link to the standbys fails
+    interval: 15s
+    input_series:
+      - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
+      - {series: 'seachange_node_info{job="seachange", instance="b:1", cluster="bb"}', values: '1x40'}
+      - {series: 'seachange_standby_lag_seconds{job="seachange", instance="a:1", peer="4"}', values: '0.2x23 15+15x16'}
+      - {series: 'seachange_standby_lag_seconds{job="seachange", instance="b:1", peer="4"}', values: '0.2x40'}
+      - {series: 'seachange_standby_suspended{job="seachange", instance="a:1"}', values: '0x23 1x16'}
+      - {series: 'seachange_standby_suspended{job="seachange", instance="b:1"}', values: '0x40'}
+      - {series: 'seachange_standby_obstacles{job="seachange", instance="a:4", kind="endpoints"}', values: '1x40'}
+      - {series: 'seachange_standby_obstacles{job="seachange", instance="a:4", kind="digest"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: SeachangeStandbyLags, exp_alerts: []}
+      - {eval_time: 5m, alertname: SeachangeStandbySuspended, exp_alerts: []}
+      - eval_time: 6m
+        alertname: SeachangeStandbyNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "a:4", kind: endpoints}
+            exp_annotations:
+              summary: "standby a:4 could not take over (endpoints)"
+              runbook: "docs/guides/monitoring.md#standbys"
+      - eval_time: 8m
+        alertname: SeachangeStandbyLags
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: aa, peer: "4"}
+            exp_annotations:
+              summary: "standby 4 of cluster aa is more than 10 seconds behind"
+              runbook: "docs/guides/monitoring.md#standbys"
+      - eval_time: 8m
+        alertname: SeachangeStandbySuspended
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: aa}
+            exp_annotations:
+              summary: "cluster aa has suspended service, because its standbys exceed standby-lag-max-ms"
+              runbook: "docs/guides/monitoring.md#standbys"
+
   - name: objects are lost, and snapshots fail
     interval: 15s
     input_series:

@@ -106,6 +106,7 @@ pub use outcome::failure::{Cause, Failure, FailureCode, Removed, TransformFailur
 pub use outcome::reply::{Outcome, Reply};
 pub use ports::activity::{CommandRun, CommandSummary, LoggedLine, RecentCommands};
 pub use ports::calls::{CallAttempts, CallOverview, OldestCall};
+pub use ports::standby::{Obstacle, ObstacleKind, StandbyView};
 pub use ports::stop::Stop;
 pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupJob, BackupJobs, BackupStatus, BatchError,

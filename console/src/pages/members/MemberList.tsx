@@ -8,6 +8,7 @@ import { Condition, describeCatchUp, describeLag, Role } from "./cells";
 import { MembershipChanges } from "./MembershipChanges";
 import { QuorumNotice } from "./QuorumNotice";
 import { useRoster, type Member, type Roster } from "./roster";
+import { Standbys } from "./Standbys";
 import { describeReadyVoters, describeTolerance, toneOfTolerance } from "./Tolerance";
 
 function Headlines({ roster }: { roster: Roster }): ReactNode {
@@ -55,6 +56,7 @@ function Name({ member }: { member: Member }): ReactNode {
 export function MemberList({ status }: { status: Schemas["StatusDetails"] }): ReactNode {
   const roster = useRoster(status);
   const navigate = useNavigate();
+  const standby = roster.report?.overview.standby;
   return (
     <Page
       title="Members"
@@ -90,6 +92,7 @@ export function MemberList({ status }: { status: Schemas["StatusDetails"] }): Re
           ]}
         />
       </Card>
+      {standby && standby.standbys.length > 0 && <Standbys status={standby} />}
       {roster.blockedReason === undefined && <MembershipChanges />}
     </Page>
   );

@@ -29,6 +29,9 @@ export function Role({ member }: { member: Member }): ReactNode {
   if (member.leader) {
     return <Badge tone="info">Leader</Badge>;
   }
+  if (member.standby) {
+    return "Standby";
+  }
   return member.voter ? "Voter" : member.learner ? "Learner" : "Joining";
 }
 

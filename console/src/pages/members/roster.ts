@@ -9,6 +9,7 @@ type Registered = Schemas["Member"];
 export interface Member extends Registered {
   /** Absent until the first health report includes the member. */
   health?: Schemas["MemberHealth"];
+  standby: boolean;
   /** Whether this member responds to the console's requests. */
   servesConsole: boolean;
 }
@@ -37,6 +38,7 @@ export function useRoster(status: Schemas["StatusDetails"]): Roster {
       lacks_bytes: progress?.lacks_bytes,
       caught_up_in_seconds: progress?.caught_up_in_seconds,
       health: report?.overview.members.find(({ node }) => node === member.node),
+      standby: status.standby?.standbys.some(({ node }) => node === member.node) ?? false,
       servesConsole: member.node === status.node,
     };
   });

@@ -3,6 +3,7 @@ import type { Schemas } from "../../api/types";
 import { Stat } from "../../components";
 import { formatCount, plural } from "../../format";
 import { conditionOf } from "../../shell/condition";
+import { StandbyHeadline } from "../members/Standbys";
 import { describeReadyVoters, describeTolerance } from "../members/Tolerance";
 
 export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
@@ -34,6 +35,7 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
       <Stat label="Committed index" detail={`${plural(overview.timer_backlog.due, "timer")} due`}>
         {formatCount(overview.committed)}
       </Stat>
+      {overview.standby && <StandbyHeadline status={overview.standby} />}
       {overview.backup && (
         <Backup backup={overview.backup} isLate={findings.some(({ code }) => code === "backup_lagging")} />
       )}

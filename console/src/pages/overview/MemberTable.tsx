@@ -18,7 +18,7 @@ function Condition({ member }: { member: Member }): ReactNode {
 }
 
 function RaftState({ member }: { member: Member }): ReactNode {
-  const state = sentence(member.role ?? "–");
+  const state = sentence(member.standby && member.role === "learner" ? "standby" : (member.role ?? "–"));
   return member.role === "leader" ? <Badge tone="info">{state}</Badge> : state;
 }
 

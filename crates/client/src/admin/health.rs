@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+
 use super::Admin;
 use crate::Error;
 use crate::health;
@@ -29,14 +31,19 @@ impl Admin {
     }
 
     async fn request_health(&self, sample_seconds: Option<u64>) -> Result<HealthReport, Error> {
+        let interval = sample_seconds.map(|seconds| Duration::from_secs(seconds.min(health::SAMPLE_SECONDS_MAX)));
+        let query = query_string(&[("sample_seconds", sample_seconds.map(|seconds| seconds.to_string()))]);
+        self.survey(format!("/v1/health{query}"), health::response_time_max(interval))
+            .await
+    }
+
+    /// Sends a request for which a node queries all members, and waits up to `time_max` for its response.
+    pub(super) async fn survey<T: DeserializeOwned>(&self, path: String, time_max: Duration) -> Result<T, Error> {
         // `Http::send` would time out an attempt too early, because the node may wait for an unresponsive member before
         // it responds.
         let address = self.http.send(&HttpRequest::get("/healthz")).await?.address;
-        let interval = sample_seconds.map(|seconds| Duration::from_secs(seconds.min(health::SAMPLE_SECONDS_MAX)));
-        let node = self.http.at(address)?.here();
-        let node = node.with_deadline(health::response_time_max(interval));
-        let query = query_string(&[("sample_seconds", sample_seconds.map(|seconds| seconds.to_string()))]);
-        match node.send_once(&HttpRequest::get(format!("/v1/health{query}"))).await {
+        let node = self.http.at(address)?.here().with_deadline(time_max);
+        match node.send_once(&HttpRequest::get(path)).await {
             // A read has no effect, even if its response is lost.
             Err(Error::OutcomeUnknown(reason)) => Err(Error::Unavailable(reason)),
             response => response?.json(),

@@ -14,6 +14,7 @@ mod promotion;
 mod records;
 mod remainders;
 mod rows;
+mod standby_status;
 mod takeover_dry_run;
 mod timers;
 mod topic;
@@ -214,6 +215,14 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn members(&self) -> Result<MemberList, Error> {
+        self.http.get_json("/v1/members").await
+    }
+
+    /// Like [`Admin::members`], but also says which members are standbys.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn cluster_members(&self) -> Result<crate::wire::ClusterMembers, Error> {
         self.http.get_json("/v1/members").await
     }
 

@@ -53,6 +53,7 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::FinalizeIncomplete
             | C::SplitBrain
             | C::TopologyDeviation
+            | C::StandbyNotReady
             | C::ChangeWaiting
     )
 }
@@ -75,6 +76,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::TimersHeld | C::ApplierBusy => Warning,
         C::TopologyDeviation => Warning,
         C::LeaderDisplaced => Info,
+        C::StandbyLagExceeded => Critical,
+        C::StandbyLagging | C::StandbyNotReady | C::StandbyBoundIneffective => Warning,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -146,6 +149,14 @@ fn remedy(code: HealthCode) -> &'static str {
         C::IdempotencyKeysRejected => KEYS_REMEDY,
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
         C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
+        C::StandbyLagging => {
+            "check the link between the zones and the standby's disk; `seachange doctor` measures both"
+        }
+        C::StandbyNotReady => "follow the instructions in the cause; `seachange standby status` shows all standbys",
+        C::StandbyLagExceeded => {
+            "restore the standbys or their link, or run `seachange settings unset standby-lag-max-ms`"
+        }
+        C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

@@ -13,6 +13,7 @@ mod performance;
 mod probe;
 mod rules;
 mod scrape;
+mod standby;
 #[cfg(test)]
 mod tests;
 pub mod thresholds;
@@ -32,7 +33,10 @@ use crate::wire::{HealthReport, HealthSeverity};
 pub fn evaluate(observations: &Observations) -> HealthReport {
     let overview = overview::of(observations);
     let metrics = performance::measure(observations);
-    let mut findings = rules::problems(observations, &overview, &metrics);
+    let mut findings = Vec::from_iter(overview.standby.as_ref().and_then(standby::bound_finding));
+    findings.extend(rules::problems(observations, &overview, &metrics));
+    let standbys = overview.standby.iter().flat_map(|status| &status.standbys);
+    findings.extend(standbys.flat_map(standby::findings));
     for (member, observed) in metrics.iter().zip(&observations.members) {
         let scrape = observed.metrics.as_ref();
         let reserved_bytes = scrape.and_then(|scrape| scrape.value("seachange_disk_reserved_bytes", &[]));

@@ -12,7 +12,7 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
     let committed = max(|status| status.committed);
     let members = first.members.iter().zip(&observations.members);
     let members: Vec<MemberHealth> = members
-        .map(|(member, observed)| member_health(member, observed, committed))
+        .map(|(member, observed)| member_health(member, observed, committed, newest))
         .collect();
     // A node keeps reporting the last leader that it knew, and an isolated leader keeps reporting itself. Only a
     // readiness check confirms that the leader has a quorum.
@@ -45,10 +45,11 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
         members,
         clients,
         served_at: first.served_at.clone(),
+        standby: super::standby::status(observations, newest.leader.filter(|_| has_quorum)),
     }
 }
 
-fn member_health(member: &Member, observed: &MemberObservation, committed: u64) -> MemberHealth {
+fn member_health(member: &Member, observed: &MemberObservation, committed: u64, newest: &NodeStatus) -> MemberHealth {
     let status = observed.status.as_ref().ok();
     let not_ready = match &observed.readiness {
         Some(readiness) => readiness.health.reason.clone(),
@@ -61,6 +62,7 @@ fn member_health(member: &Member, observed: &MemberObservation, committed: u64) 
         peer_address: member.peer_address.clone(),
         voter: member.voter,
         zone: member.zone.clone(),
+        standby: newest.is_standby(member.node),
         binary: status.map_or(&member.binary, |status| &status.binary).clone(),
         reachable: status.is_some(),
         not_ready: not_ready.filter(|_| status.is_some() || observed.readiness.is_some()),

@@ -9,6 +9,8 @@ pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 pub const ELECTIONS_MAX: u64 = 5;
 /// The age of the oldest timer that is due.
 pub const TIMER_LAG_MS_MAX: u64 = 5_000;
+/// The time since a standby last had everything that the leader had sent.
+pub const STANDBY_LAG_MS_MAX: u64 = 10_000;
 /// The fraction of the disk that is free.
 pub const DISK_FREE_MIN: f64 = 0.1;
 /// The latency of `fdatasync`. Above it, every command is noticeably delayed.

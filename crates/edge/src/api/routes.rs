@@ -45,7 +45,7 @@ use crate::security::route_permission::RoutePermission::{
 };
 use crate::security::{access, admission, allowed, revoked_certificates, roles, tls, tokens};
 use crate::service::handler::HandlerState;
-use crate::standby::{promotion, switchover};
+use crate::standby::{promotion, status as standby_status, switchover};
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, remainders, table_feed, timers, views};
 use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
@@ -257,6 +257,7 @@ routes! {
     Local    Operator Control  DELETE "/v1/settings/{name}" => settings::unset, Audited(&To(Operate), Operation::UnsetSetting);
     Local    Bulk     Control  POST   "/v1/snapshots" => snapshots::create, To(Backup);
     Local    Bulk     Control  GET    "/v1/snapshots/{index}/files/{file}" => snapshots::chunk, To(Backup);
+    Local    Operator Control  GET    "/v1/standby" => standby_status::show, To(See);
     Local    Operator Control  POST   "/v1/standby/promotion" => promotion::promote, To(Administer);
     Local    Operator Control  POST   "/v1/standby/promotion/dry-run" => promotion::dry_run, To(Administer);
     Local    Operator Control  POST   "/v1/standby/switchover" => switchover::switch, Audited(&To(Operate), Operation::ChangeMembers);

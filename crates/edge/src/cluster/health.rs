@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::http::HeaderMap;
-use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
+use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Observations, Prober, SAMPLE_SECONDS_MAX, Scrape};
 use client::wire::{HealthCode, HealthReport, NodeProblem, NodeStatus};
 use environment::timeout;
 use machine::{Problem, ProblemKind};
@@ -65,26 +65,9 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
         Ok((_, catalog)) => catalog,
         Err(_) => api.cluster.catalog(),
     };
-    // The caller's credentials go only to the addresses in this node's own catalog: never to an address from another
-    // node's response, and never to a successor cluster.
-    let own = status::of_node(api);
-    let prober = Prober {
-        environment: &api.environment,
-        headers: forwarded_credentials(headers),
-        retries: false,
-        with_metrics: sample_interval.is_some(),
-    };
-    let (prober, own) = (&prober, &own);
-    let mut observations = health::observe_members(&api.environment, own, sample_interval, |member| async move {
-        if member.node == own.node {
-            observe_self(api, prober.with_metrics).await
-        } else {
-            prober.observe(member, own).await
-        }
-    })
-    .await;
+    let mut observations = observe_members(api, headers, sample_interval).await;
     let timers = match observations.responding_leader() {
-        Some(leader) if leader.node != own.node => prober.timers(leader).await,
+        Some(leader) if leader.node != observations.first.node => prober(api, headers, false).timers(leader).await,
         Some(_) | None => Some(status::details(api, true).await),
     };
     observations.set_timers(timers);
@@ -94,6 +77,31 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
         running.map(|(id, change, upgrade)| changes::record(&catalog, id, change, upgrade, now, caller.as_ref()));
     observations.changes = records.collect();
     health::evaluate(&observations)
+}
+
+/// Queries the members on behalf of the caller that `headers` identify.
+///
+/// The caller's credentials go only to the addresses in this node's own catalog: never to an address from another node's
+/// response, and never to a successor cluster.
+pub(crate) async fn observe_members(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>) -> Observations {
+    let (prober, own) = (&prober(api, headers, sample_interval.is_some()), &status::of_node(api));
+    health::observe_members(&api.environment, own, sample_interval, |member| async move {
+        if member.node == own.node {
+            observe_self(api, prober.with_metrics).await
+        } else {
+            prober.observe(member, own).await
+        }
+    })
+    .await
+}
+
+fn prober<'a>(api: &'a Api, headers: &HeaderMap, with_metrics: bool) -> Prober<'a> {
+    Prober {
+        environment: &api.environment,
+        headers: forwarded_credentials(headers),
+        retries: false,
+        with_metrics,
+    }
 }
 
 /// Sets the node's problems, with their codes. `troubles` is set from the same reading, so that the two lists agree.

@@ -118,6 +118,7 @@ pub(crate) fn of_node(api: &Api) -> NodeStatus {
     shown.level = status.level.0;
     shown.level_faults = catalog.faults().map(str::to_owned).collect();
     shown.members = members;
+    shown.standby = members::standbys::show(&*api.cluster, status.node, &catalog);
     shown.epoch = catalog.epoch();
     shown.lost_behind = catalog
         .cluster

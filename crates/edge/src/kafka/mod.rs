@@ -164,7 +164,7 @@ impl Broker {
 
     /// Waits until this node has applied every write acknowledged so far, and returns the catalog.
     async fn fresh(&self) -> Result<Arc<Catalog>, KafkaError> {
-        let fresh = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
+        let fresh = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.read_barrier()).await;
         let catalog = self.cluster.catalog();
         match fresh {
             Ok(Ok(_)) if catalog.serves() => Ok(catalog),

@@ -3,10 +3,11 @@
 mod plan;
 mod render;
 pub(crate) mod service;
+pub(crate) mod standbys;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{MemberList, MemberNoted, MemberRequest, MembersOutlook, MembersRequest, Planned};
+use client::wire::{ClusterMembers, MemberNoted, MemberRequest, MembersOutlook, MembersRequest, Planned};
 use machine::{Body, MemberUpdate, UpdateMember};
 
 pub(crate) use self::plan::resolve_names;
@@ -24,22 +25,23 @@ problems!(ListProblems: WRITE);
 #[utoipa::path(
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
     params(("from_leader" = Option<bool>, Query, description = "Have the leader respond. This requires a quorum.")),
-    responses((status = 200, description = "The members, ordered by id.", body = MemberList), ListProblems),
+    responses((status = 200, description = "The members, ordered by id.", body = ClusterMembers), ListProblems),
 )]
-pub(super) async fn list(api: Api, request: Request) -> Result<Written<MemberList>, ApiError> {
+pub(super) async fn list(api: Api, request: Request) -> Result<Written<ClusterMembers>, ApiError> {
     // Release 0.2.0 ignores all parameters on this route, so unknown ones are not rejected.
     if parameter_bytes(request.uri(), "from_leader").is_some_and(|value| value == "true")
         && let Some(response) = api.forward_to_leader(api.buffer(request, "this body").await?).await?
     {
         return Ok(Written::Forwarded(response));
     }
-    let status = api.cluster.status();
-    Ok(Written::Unchanged(MemberList {
-        index: status.applied.0,
-        term: status.term.0,
-        leader: status.leader.map(|leader| leader.0),
-        members: show(&status, &api.cluster.catalog()),
-    }))
+    let (status, catalog) = (api.cluster.status(), api.cluster.catalog());
+    let mut list = ClusterMembers::default();
+    list.index = status.applied.0;
+    list.term = status.term.0;
+    list.leader = status.leader.map(|leader| leader.0);
+    list.members = show(&status, &catalog);
+    list.standbys = catalog.cluster.standby.nodes.iter().map(|node| node.0).collect();
+    Ok(Written::Unchanged(list))
 }
 
 /// Change the set of voters

@@ -18,7 +18,7 @@ pub(crate) fn show(status: &Status, catalog: &Catalog) -> Vec<Member> {
             matched: member.matched.map(|index| index.0),
             binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
             zone: attributes.zone,
-            learner: attributes.learner,
+            learner: attributes.learner || catalog.is_standby(member.node),
             drained: attributes.drained,
             lacks_bytes: member.lacks_bytes,
             caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),

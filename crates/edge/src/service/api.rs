@@ -349,7 +349,7 @@ impl Api {
     /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.
     pub(crate) async fn read_barrier(&self, consistency: machine::Consistency) -> Result<Index, ApiError> {
         match consistency {
-            machine::Consistency::Linearizable => self.retry_until_confirmed(|| self.cluster.fresh()).await,
+            machine::Consistency::Linearizable => self.retry_until_confirmed(|| self.cluster.read_barrier()).await,
             machine::Consistency::Stale => Ok(self.cluster.status().applied),
         }
     }

@@ -1,4 +1,5 @@
 //! The routes under `/v1/standby`.
 
 pub(crate) mod promotion;
+pub(crate) mod status;
 pub(crate) mod switchover;

@@ -12,6 +12,7 @@ mod promotion;
 mod reads;
 mod rehearser;
 mod snapshots;
+pub(crate) mod standby;
 mod state;
 pub(crate) mod stop;
 mod streams;

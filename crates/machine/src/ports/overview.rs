@@ -291,6 +291,15 @@ pub trait Overview: Send + Sync {
         None
     }
 
+    /// Returns this node's view of the standbys. The default is for implementations that hold no state.
+    fn standbys(&self) -> crate::StandbyView {
+        crate::StandbyView::default()
+    }
+    /// Returns the reasons why this node could not take over as a voter and leader. It needs no leader, and does no I/O.
+    fn standby_obstacles(&self) -> Vec<crate::Obstacle> {
+        Vec::new()
+    }
+
     /// Returns the state of the continuous backup, if this node writes one.
     fn backup(&self) -> Option<BackupStatus> {
         None

@@ -299,6 +299,11 @@ pub trait Reads: Send + Sync {
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied
     /// index.
     fn fresh(&self) -> Pending<'_, Result<Index, ReadError>>;
+    /// Like [`Reads::fresh`], but for a client's linearizable read. It also fails if a promotion of the standbys may have
+    /// superseded this node's state, as far as `standby-lag-max-ms` shows that.
+    fn read_barrier(&self) -> Pending<'_, Result<Index, ReadError>> {
+        self.fresh()
+    }
 }
 
 impl Catalog {

@@ -28,11 +28,12 @@ impl Duty for GarbageCollection {
 }
 
 /// Returns whether every member runs the same binary version as the leader. Garbage collection entries are proposed
-/// automatically, and an older binary would park when it reached one.
+/// automatically, and an older binary would park when it reached one. Every binary that can be a standby knows them.
 fn all_run_leader_version(catalog: &Catalog, leader: NodeId) -> bool {
     let binary = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| node.version());
     let members = catalog.voters.union(&catalog.learners);
-    members.into_iter().all(|member| binary(member) == binary(&leader))
+    let mut members = members.filter(|member| !catalog.is_standby(**member));
+    members.all(|member| binary(member) == binary(&leader))
 }
 
 fn next(catalog: &Arc<Catalog>, time: TimeMs, settled: &mut Option<Arc<Catalog>>) -> Option<Due> {
@@ -75,6 +76,9 @@ mod tests {
         assert!(all_run_leader_version(&catalog, NodeId(1)), "node 2 is not a member");
         catalog.learners = [NodeId(2)].into();
         assert!(!all_run_leader_version(&catalog, NodeId(1)));
+        catalog.cluster.standby.nodes = [NodeId(2)].into();
+        assert!(all_run_leader_version(&catalog, NodeId(1)), "node 2 is a standby");
+        catalog.cluster.standby.nodes.clear();
         catalog.cluster.nodes.insert(NodeId(2), node(2, "0.2.0"));
         assert!(all_run_leader_version(&catalog, NodeId(1)));
         catalog.voters.insert(NodeId(3));

@@ -93,6 +93,16 @@ impl Bucket {
         Ok(epochs.into_iter().map(|epoch| History { cluster, epoch }).collect())
     }
 
+    /// Fails unless the destination can be listed, and the manifest of the cluster's newest snapshot can be decrypted.
+    pub(crate) async fn probe(&self, cluster: ClusterId) -> Result<(), Error> {
+        for history in self.histories(cluster).await?.into_iter().rev() {
+            if let Some(snapshot) = self.snapshots(history).await?.pop() {
+                return self.manifest(history, snapshot).await.map(drop);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the clusters that have at least one snapshot or page.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use tracing::debug;
 use super::committer::{Beginning, Ended};
 use super::connection::{Connection, Error, Received};
 use super::{Calls, Endpoint};
+use crate::standby::loss_bound::LossBound;
 
 /// The shortest time for which status 409 is taken to mean that an earlier request is still in progress.
 const CONFLICT_TIME_MIN: Duration = Duration::from_secs(300);
@@ -46,6 +47,7 @@ impl<E: ToString> From<E> for Retry {
 pub(super) struct Sender {
     environment: Environment,
     calls: Arc<Calls>,
+    bound: LossBound,
     results: mpsc::UnboundedSender<Ended>,
     beginnings: mpsc::UnboundedSender<Beginning>,
     /// The unused connections of each endpoint, with the time of their last use, in ascending order.
@@ -58,12 +60,14 @@ impl Sender {
     pub fn new(
         environment: Environment,
         calls: Arc<Calls>,
+        bound: LossBound,
         results: mpsc::UnboundedSender<Ended>,
         beginnings: mpsc::UnboundedSender<Beginning>,
     ) -> Sender {
         Sender {
             environment,
             calls,
+            bound,
             results,
             beginnings,
             idle: Mutex::default(),
@@ -136,13 +140,17 @@ impl Sender {
 
     /// Sends the request over an idle connection, or over a new one if there is none or if it fails. The server may have
     /// just closed an idle connection.
-    async fn exchange(&self, job: &Job) -> Result<Received, Error> {
+    async fn exchange(&self, job: &Job) -> Result<Received, Retry> {
+        self.bound.require().await?;
         if let Some(connection) = self.take_idle(job)
             && let Ok(received) = self.exchange_on(connection, job).await
         {
             return Ok(received);
         }
-        self.exchange_on(Connection::open(&job.endpoint).await?, job).await
+        let connection = Connection::open(&job.endpoint).await?;
+        // The lease may have ended while connecting.
+        self.bound.require().await?;
+        Ok(self.exchange_on(connection, job).await?)
     }
 
     fn take_idle(&self, job: &Job) -> Option<Connection> {

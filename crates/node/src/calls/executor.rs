@@ -20,6 +20,7 @@ use super::{Calls, Endpoint, committer, redelivery};
 use crate::background::{LeaderGate, StateWatch};
 use crate::limits::{EXECUTOR_INTERVAL, SUCCESSION_LEASE};
 use crate::pipeline::reads::Readers;
+use crate::standby::loss_bound::LossBound;
 use crate::state::clocks::Clocks;
 
 /// The time for which attempts may start after a quorum has confirmed this node as the leader. It ends before the
@@ -36,6 +37,7 @@ pub(crate) struct Executor {
     pub clocks: Clocks,
     pub readers: Readers,
     pub commands: Arc<dyn Commands>,
+    pub bound: LossBound,
 }
 
 /// Clears the schedule when the node stops leading.
@@ -72,7 +74,13 @@ impl Executor {
         let (jobs, mut due) = mpsc::unbounded_channel();
         let (results, ended) = mpsc::unbounded_channel();
         let (beginnings, beginning) = mpsc::unbounded_channel();
-        let sender = Sender::new(self.watch.environment.clone(), self.calls.clone(), results, beginnings);
+        let sender = Sender::new(
+            self.watch.environment.clone(),
+            self.calls.clone(),
+            self.bound.clone(),
+            results,
+            beginnings,
+        );
         // The schedule limits the number of attempts, and thereby the length of these queues.
         let due = futures::stream::poll_fn(|context| due.poll_recv(context));
         let workers = join4(
@@ -168,6 +176,7 @@ impl Executor {
         if self.next_due().is_none_or(|due| due > self.watch.now()) {
             return Ok(());
         }
+        self.bound.require().await?;
         if self.watch.now() >= cursor.confirmed_until {
             let asked = self.watch.now();
             let confirmed = self.gate.confirm().await;

@@ -191,10 +191,12 @@ impl Watchdog {
             .iter()
             .map(|(node, report)| (*node, report.unwrap_or_default().space));
         let spaces: BTreeMap<NodeId, Space> = spaces.chain([(group.node(), disk_space.space())]).collect();
+        // A full standby must delay neither a purge nor a leadership transfer.
+        let catalog = self.watch.catalog();
         let full = responses
-            .values()
-            .flatten()
-            .filter(|report| report.space < Space::Ample);
+            .iter()
+            .filter(|(node, _)| !catalog.is_standby(**node))
+            .filter_map(|(_, report)| report.filter(|report| report.space < Space::Ample));
         if full.clone().next().is_some() {
             disk_space.record_peer_shortage(self.watch.now());
         }

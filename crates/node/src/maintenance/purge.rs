@@ -7,6 +7,7 @@ use store::log::Log;
 
 use crate::limits::LOG_KEEP_BYTES_MIN;
 use crate::raft::{Group, is_alive};
+use crate::state::applied_state::AppliedState;
 use crate::storage::disk_space::DiskSpace;
 
 /// The number of rounds for which a full node retains its log for another member.
@@ -16,6 +17,7 @@ pub(super) struct Purger<'a> {
     group: &'a Group,
     log: &'a Log,
     disk_space: &'a DiskSpace,
+    state: &'a AppliedState,
     /// The oldest snapshot of which Raft has not been notified.
     held_since: Option<Index>,
     /// The number of consecutive rounds in which the purge was held although this node needs the space.
@@ -23,11 +25,12 @@ pub(super) struct Purger<'a> {
 }
 
 impl<'a> Purger<'a> {
-    pub fn new(group: &'a Group, log: &'a Log, disk_space: &'a DiskSpace) -> Self {
+    pub fn new(group: &'a Group, log: &'a Log, disk_space: &'a DiskSpace, state: &'a AppliedState) -> Self {
         Purger {
             group,
             log,
             disk_space,
+            state,
             held_since: None,
             starved_rounds: 0,
         }
@@ -69,12 +72,13 @@ impl<'a> Purger<'a> {
     }
 
     /// Returns whether a running member lacks a few entries. If its disk is full, it has space for those, but perhaps not for a snapshot.
+    /// No purge is held for a standby.
     fn is_needed(&self, snapshot: Index) -> bool {
         // The leader sees a member fall behind before that member reports its full disk.
-        let members = self.group.view().members;
+        let (members, catalog) = (self.group.view().members, self.state.catalog());
         let running = members
             .iter()
-            .filter(|member| is_alive(&members, self.group.node(), member.node));
+            .filter(|member| is_alive(&members, self.group.node(), member.node) && !catalog.is_standby(member.node));
         let mut ends = running
             .filter_map(|member| member.matched)
             .chain(self.disk_space.full_member_applied());

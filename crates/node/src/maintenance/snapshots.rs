@@ -44,7 +44,7 @@ pub async fn run(
     let mut pending_bytes = log.bytes_between(snapshot, watch.state.summary().applied);
     let mut counted = applied_bytes.load(Ordering::Relaxed);
     let (mut backoff, mut quiet_since) = (Backoff::default(), watch.now());
-    let mut purger = Purger::new(&group, &log, &disk_space);
+    let mut purger = Purger::new(&group, &log, &disk_space, &watch.state);
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let applied = applied_bytes.load(Ordering::Relaxed);
         let added = applied - std::mem::replace(&mut counted, applied);

@@ -14,6 +14,7 @@ pub(crate) mod followers;
 pub(crate) mod former_ids;
 pub(crate) mod leadership;
 pub(crate) mod level_hold;
+pub(crate) mod level_support;
 pub(crate) mod probes;
 pub(crate) mod recovery;
 pub(crate) mod registration;

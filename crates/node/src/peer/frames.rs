@@ -89,6 +89,8 @@ pub enum Kind {
     SnapshotFileRead = 40,
     /// Reports that one of those files does not match its checksum, so that the receiver verifies its data.
     SnapshotDamaged = 41,
+    /// Requests the time for which the standbys' confirmations let the caller serve reads. Requires level 5.
+    StandbyLease = 42,
     /// Requests the end of a standby's log, and whether it hears a leader. This and the next four kinds require level 5.
     StandbySurvey = 45,
     /// Requests a standby's promise of a new era.
@@ -138,6 +140,7 @@ impl Kind {
         Kind::SnapshotFiles,
         Kind::SnapshotFileRead,
         Kind::SnapshotDamaged,
+        Kind::StandbyLease,
         Kind::StandbySurvey,
         Kind::StandbyPromise,
         Kind::StandbyAttempt,

@@ -23,6 +23,7 @@ use super::core_wait::CoreWait;
 use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::pacing::LogPositions;
+use super::peer_links::PeerLinks;
 use super::queue::Queue;
 use super::state_machine::StateMachine;
 use super::types::{Applied, LogId, Payload, StoredMembership, Types, Vote, from_index, to_index, to_log_id};
@@ -68,6 +69,7 @@ pub struct Group {
     callers: Callers,
     positions: Arc<LogPositions>,
     core_wait: Arc<CoreWait>,
+    pub(super) links: Arc<PeerLinks>,
     /// A counter that ends the waits for all earlier proposals when it advances.
     abandoned: Arc<Progress>,
     heartbeats: Arc<Counter>,
@@ -209,13 +211,15 @@ impl Group {
         );
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
         let (positions, core_wait) = (store.positions.clone(), store.core_wait.clone());
-        let network = NetworkFactory(callers.clone(), positions.clone(), core_wait.clone());
+        let links = Arc::<PeerLinks>::default();
+        let network = NetworkFactory(callers.clone(), positions.clone(), core_wait.clone(), links.clone());
         let raft = Raft::new(node, config, network, store, machine).await;
         Ok(Group {
             raft: raft.map_err(start_error)?,
             callers,
             positions,
             core_wait,
+            links,
             abandoned: Arc::default(),
             heartbeats: Arc::default(),
             rejections: Arc::default(),
@@ -305,6 +309,11 @@ impl Group {
         }
     }
 
+    /// Ends the current period after a rejection, so that no request that was accepted in it overtakes the rejected one.
+    pub fn end_period(&self) {
+        self.rejections.increment();
+    }
+
     /// Like [`Group::propose`], but only in the given period. Its entries are committed in order and without gaps, if each
     /// call begins after the previous one has returned.
     ///
@@ -326,7 +335,7 @@ impl Group {
         select(pin!(self.raft.with_raft_state(|_| ())), pin!(abandoned)).await;
         match proposal.completed.try_recv() {
             Ok(Err(error @ ClientWriteError::ForwardToLeader(_))) => {
-                self.rejections.increment();
+                self.end_period();
                 return Err(client_write_error(error));
             }
             Ok(result) => {
@@ -660,6 +669,7 @@ impl Group {
 
     /// Asks Raft to purge the log up to `through`, limited to the entries that a snapshot covers.
     pub async fn purge(&self, through: Index) {
+        self.links.purge_requested.advance(through);
         // Index 0 precedes the first entry, so there is nothing to purge.
         if let Some(through) = from_index(through) {
             // The result is visible in the log's first index.

@@ -15,6 +15,7 @@ mod leader_calls;
 mod log_store;
 mod network;
 mod pacing;
+mod peer_links;
 mod queue;
 mod read_probes;
 mod responses;

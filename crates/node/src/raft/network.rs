@@ -30,6 +30,7 @@ use super::append_timeout::AppendTimeout;
 use super::codec;
 use super::core_wait::CoreWait;
 use super::pacing::{LogPositions, Pacer};
+use super::peer_links::{PeerLink, PeerLinks};
 use super::responses::{Appended, InFlight, Responses};
 use super::types::{Types, to_index};
 use crate::limits::{
@@ -46,7 +47,12 @@ type Rpc<T> = Result<T, RPCError<Types>>;
 
 /// Creates the network clients for other members. Small messages share a persistent connection, so an election does not
 /// have to wait for one.
-pub(super) struct NetworkFactory(pub Callers, pub Arc<LogPositions>, pub Arc<CoreWait>);
+pub(super) struct NetworkFactory(
+    pub Callers,
+    pub Arc<LogPositions>,
+    pub Arc<CoreWait>,
+    pub Arc<PeerLinks>,
+);
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = Network;
@@ -71,11 +77,12 @@ pub struct Network {
     metrics: Arc<PeerMetrics>,
     append_timeout: Arc<Mutex<AppendTimeout>>,
     core_wait: Arc<CoreWait>,
+    link: Arc<PeerLink>,
 }
 
 impl Network {
     fn new(factory: &NetworkFactory, target: u64, node: &BasicNode, pipelined: Option<Arc<LogPositions>>) -> Network {
-        let NetworkFactory(callers, _, core_wait) = factory;
+        let NetworkFactory(callers, _, core_wait, links) = factory;
         let (target, address, peers) = (NodeId(target), node.addr.clone(), callers.peers());
         let caller = callers.to(target, &address);
         Network {
@@ -87,6 +94,7 @@ impl Network {
             pipelined,
             append_timeout: Arc::default(),
             core_wait: core_wait.clone(),
+            link: links.of(target),
         }
     }
 
@@ -165,6 +173,7 @@ impl Network {
         let responses = futures::stream::unfold(responses, |mut responses| async move {
             Some((responses.next().await?, responses))
         });
+        let responses = self.link.clone().interruptible(responses);
         let mut responses = Box::pin(responses.inspect(move |outcome| {
             if let Ok(Ok(Some(matched))) = outcome {
                 pacer.record_acknowledgement(to_index(matched.index));
@@ -245,10 +254,15 @@ impl RaftNetworkV2<Types> for Network {
         let response = self
             .call(RPCTypes::AppendEntries, Kind::Append, body, option.hard_ttl())
             .await?;
+        let outcome =
+            request.outcome(codec::decode_append_response(&response).map_err(|error| decode_error(&error))?)?;
         if let Some(sent_at) = heartbeat {
             self.metrics.heartbeat.time(self.now() - sent_at);
+            if !matches!(outcome, Err(AppendError::HigherVote(_))) {
+                self.link.record_heartbeat(sent_at);
+            }
         }
-        request.outcome(codec::decode_append_response(&response).map_err(|error| decode_error(&error))?)
+        Ok(outcome)
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> BoxFuture<'s, Rpc<BoxStream<'s, Appended>>>
@@ -416,7 +430,7 @@ mod tests {
             metrics,
             machine::LEVEL_MAX,
         );
-        let mut network = NetworkFactory(Callers::new(peers), Arc::default(), Arc::default())
+        let mut network = NetworkFactory(Callers::new(peers), Arc::default(), Arc::default(), Arc::default())
             .new_client(2, &BasicNode::new(address))
             .await;
         let header = Header {

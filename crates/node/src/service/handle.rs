@@ -1,6 +1,6 @@
 //! The node's implementation of [`Cluster`], which the client-facing servers call.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +27,7 @@ use super::member_status;
 use super::{problems, readiness};
 use crate::backup::pause::{self, PAUSED};
 use crate::backup::upload::BackupProgress;
-use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT};
+use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::drain;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
@@ -39,7 +39,7 @@ use crate::peer::messages::Proposed;
 use crate::pipeline::driver::{Admission, Event, LeaderTerm, Order};
 use crate::pipeline::forwarded_batches;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
-use crate::raft::{Group, LeaderCalls, MemberView, is_alive};
+use crate::raft::{Group, LeaderCalls, is_alive};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::cluster_reports::Period;
@@ -106,6 +106,9 @@ pub struct Handle {
     /// Calls to other systems.
     pub(crate) calls: Arc<crate::calls::Calls>,
     pub(crate) promoter: crate::standby::promotion::Promoter,
+    pub(crate) loss_bound: crate::standby::loss_bound::LossBound,
+    pub(crate) standby_readings: Arc<parking_lot::Mutex<crate::standby::monitor::Readings>>,
+    pub(crate) backup_probe: crate::standby::backup_probe::Probed,
 }
 
 impl Handle {
@@ -186,7 +189,7 @@ impl Handle {
         {
             self.require_resumed()?;
         }
-        if let Some(refusal) = self.level_refusal(&body) {
+        if let Some(refusal) = self.level_refusal(&body).or_else(|| self.bound_refusal(&body)) {
             return Ok(refusal);
         }
         // Check only a level above the current one. Apply rejects any other level, and no member parks at such an
@@ -244,47 +247,6 @@ impl Handle {
             catalog.cluster.level
         );
         Some(refused("level_too_low", reason))
-    }
-
-    /// Returns the reason why the level cannot be raised now, if there is one. Each member must be up and confirm that
-    /// it supports the level, because it may have been downgraded since it registered.
-    async fn level_blocker(&self, level: Level, body: &Body) -> Option<String> {
-        let empty = BTreeSet::new();
-        let without = match body {
-            Body::RaiseWithout(request) => &request.without,
-            _ => &empty,
-        };
-        let running = || {
-            let mut members = self.group.view().members.into_iter();
-            members.find(|member| member.alive && without.contains(&member.node))
-        };
-        let missing = || {
-            let (members, levels) = (self.group.view().members, self.leader.peers().levels());
-            let is_missing = |member: &MemberView| {
-                let is_required = member.node != self.node && !without.contains(&member.node);
-                is_required && !(member.alive && levels.get(&member.node) >= Some(&level))
-            };
-            members.into_iter().find(is_missing).map(|member| member.node)
-        };
-        let clock = &self.leader.environment().clock;
-        let deadline = clock.now() + LEVEL_CONFIRM_TIMEOUT;
-        // A member that has just started will report its level shortly, and one that has just stopped still appears alive.
-        while (missing().is_some() || running().is_some()) && clock.now() < deadline {
-            self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
-        }
-        if let Some(member) = running() {
-            let node = self.applied_state.catalog().node_name(member.node);
-            return Some(format!(
-                "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
-                     before raising the level without it"
-            ));
-        }
-        let node = self.applied_state.catalog().node_name(missing()?);
-        Some(format!(
-            "{node} has not confirmed that it supports level {level}: start it with this release; or, if it will \
-                 not return with an older release, raise the level without it (seachange level raise --without \
-                 {node})"
-        ))
     }
 
     /// Returns an error message if a running member already has the joining node's name. A member that has just stopped
@@ -356,7 +318,7 @@ impl Handle {
 
     async fn read_locally(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
         match consistency {
-            Consistency::Linearizable => drop(self.fresh().await?),
+            Consistency::Linearizable => drop(self.linearize().await?),
             Consistency::Stale => {}
         }
         self.readers.read(read, consistency).await
@@ -372,6 +334,13 @@ impl Handle {
         } else {
             Ok(index)
         }
+    }
+
+    /// See [`Reads::read_barrier`]. The node catches up first, so that it knows the current bound.
+    async fn linearize(&self) -> Result<Index, ReadError> {
+        let index = self.fresh().await?;
+        self.loss_bound.require().await?;
+        Ok(index)
     }
 
     /// Starts a digest comparison and waits for the reports. The result appears in the status.
@@ -569,6 +538,10 @@ impl Reads for Handle {
     fn fresh(&self) -> Pending<'_, Result<Index, ReadError>> {
         Box::pin(Handle::fresh(self))
     }
+
+    fn read_barrier(&self) -> Pending<'_, Result<Index, ReadError>> {
+        Box::pin(self.linearize())
+    }
 }
 
 impl Streams for Handle {
@@ -728,6 +701,14 @@ impl Overview for Handle {
 
     fn call_attempts(&self, call: calls::CallId) -> Option<machine::CallAttempts> {
         self.calls.attempts_of(call, self.metrics.clock.now())
+    }
+
+    fn standbys(&self) -> machine::StandbyView {
+        self.standby_view()
+    }
+
+    fn standby_obstacles(&self) -> Vec<machine::Obstacle> {
+        self.obstacles()
     }
 
     fn backup(&self) -> Option<machine::BackupStatus> {

@@ -58,6 +58,7 @@ impl Observed {
         self.handle.backup_metrics(page);
         self.handle.tiering_metrics(page);
         self.handle.call_metrics(page);
+        self.handle.standby_metrics(page);
     }
 
     fn migrations_part(&self, page: &mut Page) {

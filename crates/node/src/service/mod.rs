@@ -4,6 +4,7 @@
 mod backup;
 mod calls;
 pub(crate) mod handle;
+mod level_raise;
 mod member_status;
 pub(crate) mod metrics_page;
 pub(crate) mod peer_calls;
@@ -13,6 +14,7 @@ mod readiness;
 mod reserve;
 mod snapshots;
 mod stalls;
+mod standby_status;
 mod submission;
 mod tiering;
 mod topics;

@@ -21,6 +21,7 @@ use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
 use crate::peer::report::ReportRequest;
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
+use crate::standby::loss_bound::LossBound;
 use crate::standby::promotion::Promoter;
 use crate::storage::applier_message::Depth;
 use crate::storage::maintenance::Maintenance;
@@ -46,6 +47,7 @@ pub struct PeerCallHandler {
     pub fitness: Fitness,
     pub vitals: Arc<Vitals>,
     pub promoter: Promoter,
+    pub loss_bound: LossBound,
 }
 
 impl PeerCallHandler {
@@ -114,6 +116,7 @@ impl PeerCallHandler {
                     .await
                     .map(|scanned| scanned.index),
             ),
+            Kind::StandbyLease => self.loss_bound.lend(&body).await,
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),
             Kind::IsPaused => Ok(self.cluster.is_paused().to_bytes()),

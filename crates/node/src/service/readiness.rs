@@ -50,7 +50,7 @@ pub async fn obstacle(handle: &Handle) -> Option<NotReady> {
         })
 }
 
-fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
+pub(super) fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
     if !summary.differing().contains(&node) {
         return None;
     }
@@ -87,6 +87,10 @@ fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
 /// Returns a message if the code of a version that commands may call is not ready. Versions that an upgrade is still
 /// preparing are not checked.
 fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
+    missing_version(catalog, registry).map(describe_missing)
+}
+
+pub(super) fn missing_version<'c>(catalog: &'c Catalog, registry: &Registry) -> Option<&'c ApplicationVersion> {
     let applications = catalog.applications.values();
     let mut activated = applications.flat_map(|application| {
         // A binary may drop a superseded native version before the cluster has retired it.
@@ -94,18 +98,19 @@ fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
         let versions = application.activated_versions();
         versions.filter(move |version| version.code != Code::Native || is_active(version))
     });
-    let missing = activated.find(|version| {
+    activated.find(|version| {
         let manifest = &version.manifest;
         !catalog.is_retired(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
-    })?;
+    })
+}
+
+pub(super) fn describe_missing(missing: &ApplicationVersion) -> String {
     let reason = match missing.code {
         Code::Wasm { .. } => "its module is not compiled yet. If this persists, check the node's log",
         Code::Native => "it is not linked into this binary",
     };
     let (application, version) = (&missing.manifest.application, missing.manifest.version);
-    Some(format!(
-        "the node cannot run version {version} of {application}: {reason}"
-    ))
+    format!("the node cannot run version {version} of {application}: {reason}")
 }
 
 #[cfg(test)]

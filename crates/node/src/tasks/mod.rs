@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use self::duties::DutyLoop;
+use environment::objects::ObjectStore;
 use machine::{MemberAttributes, RegisterNode};
 use parking_lot::RwLock;
 use tracing::{Instrument, debug, debug_span};
@@ -45,7 +46,7 @@ use crate::migration::{availability, ownership, rollback};
 use crate::peer::Peers;
 use crate::security::{certificate_report, tls};
 use crate::service::handle::Handle;
-use crate::standby::supersession_task;
+use crate::standby::{self, supersession_task};
 use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
@@ -121,6 +122,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     start_leader_tasks(node, config.options, config.retention);
     start_migration_tasks(node);
     start_tiering_tasks(node, config.backup.as_ref());
+    let backup_store = config.backup.as_ref().map(|backup| backup.store.clone());
     start_backup_tasks(node, config.backup);
     start_call_executor(node);
     start_health_tasks(node);
@@ -130,6 +132,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     spawn_worker(node, "digest reads", |node| {
         digest_reads::run(watch(node), lifecycle(node))
     });
+    start_standby_monitors(node, backup_store);
     start_promotion_tasks(node);
 }
 
@@ -139,6 +142,27 @@ fn start_promotion_tasks(node: &Arc<Handle>) {
     });
     let (state, peers) = (watch(node), peers(node));
     spawn_on_leader(node, "supersession", move || supersession_task::run(state, peers));
+}
+
+fn start_standby_monitors(node: &Arc<Handle>, backup: Option<Arc<dyn ObjectStore>>) {
+    spawn(node, "standby lag", |node| {
+        let monitor = standby::monitor::Monitor {
+            watch: watch(node),
+            group: node.group.clone(),
+            log: node.log.clone(),
+            bound: node.loss_bound.clone(),
+            readings: node.standby_readings.clone(),
+        };
+        monitor.run()
+    });
+    let Some(store) = backup else { return };
+    spawn(node, "backup probe", move |node| {
+        let (bucket, probed) = (
+            Bucket::new(node.leader.environment(), store.clone()),
+            node.backup_probe.clone(),
+        );
+        watch(node).until_stopped(standby::backup_probe::run(watch(node), bucket, node.cluster, probed))
+    });
 }
 
 fn start_health_tasks(node: &Arc<Handle>) {
@@ -363,6 +387,7 @@ fn start_call_executor(node: &Arc<Handle>) {
         clocks: node.clocks.clone(),
         readers: node.readers.clone(),
         commands: node.clone(),
+        bound: node.loss_bound.clone(),
     };
     spawn_on_leader(node, "calls", move || executor.run());
 }

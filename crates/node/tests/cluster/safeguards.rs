@@ -11,7 +11,7 @@ use machine::{
 use crate::simulation::simulate;
 use crate::world::{Member, SkewedClock, World, manifest};
 
-async fn planned(world: &World, members: &[&Member], manifest: Manifest, safeguards: Safeguards) -> ChangeId {
+pub async fn planned(world: &World, members: &[&Member], manifest: Manifest, safeguards: Safeguards) -> ChangeId {
     let body = Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,

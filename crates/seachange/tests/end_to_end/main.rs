@@ -60,6 +60,7 @@ mod settings;
 mod signed;
 mod stacked_releases;
 mod standby;
+mod standby_bound;
 mod steps;
 mod switch;
 mod tables;

@@ -22,9 +22,23 @@ const STALLED_TIMEOUT: Duration = Duration::from_secs(3);
 /// # Errors
 /// No node responded.
 pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
-    let findings = direct_report(admin, environment).await?.findings;
-    let blocking = findings.iter().filter(|it| blocks_restart(it));
-    Ok(blocking.map(summary).collect())
+    let report = direct_report(admin, environment).await?;
+    let blocking = report.findings.iter().filter(|it| blocks_restart(it));
+    Ok(blocking
+        .filter(|it| !concerns_optional_standby(it, &report))
+        .map(summary)
+        .collect())
+}
+
+/// Returns whether a finding is about a standby on which service does not depend, because the lag is not bounded.
+fn concerns_optional_standby(finding: &HealthFinding, report: &HealthReport) -> bool {
+    let unbounded = report
+        .overview
+        .standby
+        .iter()
+        .filter(|status| status.lag_max_ms.is_none());
+    let mut standbys = unbounded.flat_map(|status| &status.standbys);
+    standbys.any(|standby| Some(standby.node) == finding.node)
 }
 
 /// Returns whether a finding makes it unsafe to stop a node. Problems with timers, calls, credentials and the backup do not,
@@ -42,6 +56,10 @@ pub fn blocks_restart(finding: &HealthFinding) -> bool {
     let is_rows = finding.code == C::RowsUnreadable;
     // An unreachable voter has its own finding.
     if finding.code == C::TopologyDeviation {
+        return false;
+    }
+    // A restart with other flags may be what a standby needs.
+    if matches!(finding.code, C::StandbyNotReady | C::StandbyBoundIneffective) {
         return false;
     }
     finding.severity != HealthSeverity::Info && !is_timers && !is_rows && !is_calls && !is_expiry && !is_backup

@@ -36,7 +36,7 @@ pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<Op
 }
 
 /// Chooses the nodes to test a version. Excludes those for which `is_excluded` is true, and uses the leader only if no
-/// other node is eligible.
+/// other node is eligible. A standby never is, because the upgrade would wait for its report.
 pub(in crate::apps) fn choose(
     catalog: &Catalog,
     change: &Change,
@@ -44,7 +44,7 @@ pub(in crate::apps) fn choose(
     is_excluded: impl Fn(NodeId) -> bool,
 ) -> BTreeSet<NodeId> {
     let members = catalog.voters.iter().chain(&catalog.learners).copied();
-    let others = members.filter(|node| *node != leader && is_ready(change, *node));
+    let others = members.filter(|node| *node != leader && !catalog.is_standby(*node) && is_ready(change, *node));
     let chosen: BTreeSet<NodeId> = others.filter(|node| !is_excluded(*node)).take(NODES).collect();
     if chosen.is_empty() {
         BTreeSet::from([leader])

@@ -41,6 +41,7 @@ use crate::service::handle::Handle;
 use crate::service::metrics_page::Observed;
 use crate::service::peer_calls::PeerCallHandler;
 use crate::service::peer_server::Server;
+use crate::standby::loss_bound::LossBound;
 use crate::standby::promotion::Promoter;
 use crate::state::applied_state::{AppliedState, AppliedSummary};
 use crate::state::clocks::Clocks;
@@ -187,6 +188,7 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
             fitness: handle.fitness.clone(),
             vitals: handle.vitals.clone(),
             promoter: handle.promoter.clone(),
+            loss_bound: handle.loss_bound.clone(),
         }),
         stop: handle.applied_state.clone(),
     }
@@ -336,17 +338,18 @@ fn start_handle(
         applied_state,
         &applying.clocks,
     );
-    let fresh = leader.clone();
-    let freshness = ReadIndexBatcher::start(environment, move || {
-        let fresh = fresh.clone();
-        async move {
-            let index = fresh.read_index().await;
-            index.map_err(|error| ReadError::Unconfirmed(error.to_string()))
-        }
-    });
+    let freshness = start_read_index(leader.clone());
     let metrics = peers.metrics().clone();
     let (group, clocks) = (applying.group.clone(), applying.clocks.clone());
-    let events = Driver::spawn(environment, group, clocks, applied_state.clone(), metrics.clone());
+    let loss_bound = LossBound::new(group.clone(), leader.clone(), applied_state.clone());
+    let events = Driver::spawn(
+        environment,
+        group,
+        clocks,
+        applied_state.clone(),
+        metrics.clone(),
+        loss_bound.clone(),
+    );
     let (maintenance, log) = (applying.maintenance.clone(), applying.log.clone());
     Arc::new(Handle {
         node: peers.node(),
@@ -373,6 +376,9 @@ fn start_handle(
         fitness: Fitness::default(),
         registry: config.registry.clone(),
         draining: Default::default(),
+        loss_bound,
+        standby_readings: Arc::default(),
+        backup_probe: Arc::default(),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         promoter: promoter(config, environment, applying, applied_state),
@@ -403,6 +409,16 @@ fn promoter(
         bucket: config.backup.as_ref().map(bucket),
         attempt: Arc::default(),
     }
+}
+
+fn start_read_index(leader: LeaderCalls) -> ReadIndexBatcher {
+    ReadIndexBatcher::start(&leader.environment().clone(), move || {
+        let leader = leader.clone();
+        async move {
+            let index = leader.read_index().await;
+            index.map_err(|error| ReadError::Unconfirmed(error.to_string()))
+        }
+    })
 }
 
 fn vitals(applying: &Applying, applied_state: &Arc<AppliedState>, disk_space: &DiskSpace) -> Arc<Vitals> {

@@ -14,7 +14,7 @@ use environment::channel::{mpsc, oneshot};
 use environment::{Environment, Instant, timeout};
 pub use machine::LeaderTerm;
 use machine::log::codec::Codec;
-use machine::{Body, Decision, Entry, Output, SubmitError, limits as log_limits, pack};
+use machine::{Body, Decision, Entry, Index, Output, SubmitError, limits as log_limits, pack};
 use tracing::{Instrument, Span, debug, debug_span};
 
 pub use self::submission::{Admission, Order, Replies, Submission};
@@ -23,6 +23,7 @@ use self::window::{Verdict, Window};
 use crate::metrics::debug_log::{COMMAND, VariantName};
 use crate::metrics::{Metrics, Stage};
 use crate::raft::{Applied, Group, GroupError, Proposal};
+use crate::standby::loss_bound::{self, LossBound};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 
@@ -67,6 +68,7 @@ pub struct Driver {
     clocks: Clocks,
     applied_state: Arc<AppliedState>,
     metrics: Arc<Metrics>,
+    bound: LossBound,
 }
 
 impl Driver {
@@ -77,6 +79,7 @@ impl Driver {
         clocks: Clocks,
         applied_state: Arc<AppliedState>,
         metrics: Arc<Metrics>,
+        bound: LossBound,
     ) -> mpsc::UnboundedSender<Event> {
         let (event_sender, events) = mpsc::unbounded_channel();
         let driver = Driver {
@@ -93,6 +96,7 @@ impl Driver {
             clocks,
             applied_state,
             metrics,
+            bound,
         };
         environment.spawn_permanent("driver", driver.run());
         event_sender
@@ -171,6 +175,13 @@ impl Driver {
     }
 
     async fn propose_waiting(&mut self) {
+        if let Err(error) = self.bound.admit().await {
+            self.group.end_period();
+            for submission in self.waiting.drain(..) {
+                submission.reject(SubmitError::Unavailable(error.to_string()));
+            }
+            return;
+        }
         let catalog = self.applied_state.catalog();
         let expected_fuel = |application: &str, command: &str| match catalog.active_version(application) {
             Some(_) => self.metrics.commands.expected_fuel(application, command),
@@ -193,8 +204,10 @@ impl Driver {
                 self.window.add(load, packed);
                 self.metrics.driver.in_flight.set(self.window.entries as u64);
                 let (group, events, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
+                let bound = self.bound.clone();
                 let replies = async move {
-                    let deferred = deliver(proposal, submissions, &group, &metrics, packed).await;
+                    let outcome = outcome(proposal, &group, Some(&bound)).await;
+                    let deferred = deliver(outcome, submissions, &metrics, packed);
                     let latency = metrics.clock.now() - packed;
                     events
                         .send(Event::Settled(Settled {
@@ -235,6 +248,16 @@ impl Driver {
         leader_term: Option<LeaderTerm>,
         decision: oneshot::Sender<Result<Decision, SubmitError>>,
     ) {
+        let bound = (!loss_bound::is_exempt(&body, &self.applied_state.catalog())).then(|| self.bound.clone());
+        if let Some(bound) = &bound
+            && let Err(error) = bound.admit().await
+        {
+            if leader_term.is_some() {
+                self.group.end_period();
+            }
+            decision.send(Err(SubmitError::Unavailable(error.to_string()))).ok();
+            return;
+        }
         let span = self.proposal_span();
         debug!(target: COMMAND, parent: &span, kind = %VariantName(body.bare()), "proposing a control entry");
         let time = self.clocks.log_time();
@@ -247,7 +270,7 @@ impl Driver {
             Ok(proposal) => {
                 let group = self.group.clone();
                 let deciding = async move {
-                    let decided = decided(proposal, &group).await;
+                    let decided = decided(outcome(proposal, &group, bound.as_ref()).await);
                     decision.send(decided).ok();
                 };
                 self.environment.spawn("decision", deciding.instrument(span));
@@ -257,16 +280,24 @@ impl Driver {
     }
 }
 
-/// Waits for the entry to be applied, and sends each submission its replies. Returns the deferred requests. `packed` is
-/// the time at which the entry was batched.
-async fn deliver(
-    proposal: Proposal,
-    submissions: Vec<Submission>,
-    group: &Group,
-    metrics: &Metrics,
-    packed: Instant,
-) -> Vec<Submission> {
-    let error = match proposal.outcome().await {
+type Outcome = Result<(Index, Applied), SubmitError>;
+
+/// Waits until the entry is applied, and until `bound` allows this node to release the result.
+async fn outcome(proposal: Proposal, group: &Group, bound: Option<&LossBound>) -> Outcome {
+    let applied = proposal.outcome().await.map_err(|error| submit_error(error, group))?;
+    if let Some(bound) = bound
+        && let Err(error) = bound.require().await
+    {
+        // Some of the entry's requests may have been deferred, and are not proposed again.
+        group.end_period();
+        return Err(SubmitError::OutcomeUnknown(error.to_string()));
+    }
+    Ok(applied)
+}
+
+/// Sends each submission its replies, and returns the deferred requests. `packed` is the time at which the entry was batched.
+fn deliver(outcome: Outcome, submissions: Vec<Submission>, metrics: &Metrics, packed: Instant) -> Vec<Submission> {
+    let error = match outcome {
         Ok((index, Applied::Output(Output::Replies(replies)))) => {
             metrics.entries.record(index, Stage::Batched, packed);
             debug!(target: COMMAND, %index, commands = replies.len(), "sending replies");
@@ -279,7 +310,7 @@ async fn deliver(
         Ok((_, Applied::Output(Output::Decision(_)) | Applied::Nothing | Applied::Unknown(_))) => {
             SubmitError::OutcomeUnknown("the entry produced an unexpected kind of result".to_owned())
         }
-        Err(error) => submit_error(error, group),
+        Err(error) => error,
     };
     debug!(target: COMMAND, %error, "proposal failed");
     for submission in submissions {
@@ -288,8 +319,8 @@ async fn deliver(
     Vec::new()
 }
 
-async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitError> {
-    match proposal.outcome().await {
+fn decided(outcome: Outcome) -> Result<Decision, SubmitError> {
+    match outcome {
         Ok((index, Applied::Output(Output::Decision(decision)))) => {
             debug!(target: COMMAND, %index, decision = %VariantName(&decision), "control entry decided");
             Ok(decision)
@@ -299,7 +330,7 @@ async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitEr
         ),
         Err(error) => {
             debug!(target: COMMAND, %error, "proposal failed");
-            Err(submit_error(error, group))
+            Err(error)
         }
     }
 }

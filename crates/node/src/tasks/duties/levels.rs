@@ -8,6 +8,7 @@ use tracing::info;
 
 use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RAISE_LEVEL_AFTER;
+use crate::members::level_support::confirms_level;
 
 /// The next level, and the time at which raising to it became possible. Each level has its own waiting period, because
 /// the members may have started to support it later than the previous level.
@@ -71,7 +72,7 @@ fn unblocked_level(view: &LeaderView<'_>) -> Option<Level> {
 fn unconfirmed<'v>(view: &'v LeaderView<'_>, level: Level) -> impl Iterator<Item = NodeId> + 'v {
     let (me, levels) = (view.node, view.levels);
     let others = view.members.iter().filter(move |member| member.node != me);
-    let others = others.filter(move |member| !member.alive || levels.get(&member.node) < Some(&level));
+    let others = others.filter(move |member| !confirms_level(view.catalog(), member, levels, level));
     others.map(|member| member.node)
 }
 

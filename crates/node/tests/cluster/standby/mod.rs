@@ -1,5 +1,6 @@
 //! Standbys, switchovers and promotions, with three voters in one region and three standbys in another.
 
+mod lag;
 mod promotion;
 mod switchover;
 

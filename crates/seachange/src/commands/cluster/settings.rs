@@ -88,6 +88,7 @@ pub(crate) fn parse_value(name: &str, value: &str) -> Result<u64, CliError> {
         Some("bytes") => quantity::bytes(value),
         Some("hours") => quantity::hours(value),
         Some("seconds") => quantity::seconds(value),
+        Some("ms") => quantity::milliseconds(value),
         Some(_) | None => {
             let invalid = |_| CliError::usage(format!("{value:?} is not a number"), "");
             return value.parse().map_err(invalid);

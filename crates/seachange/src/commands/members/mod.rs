@@ -7,7 +7,7 @@ pub mod roll;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{AnyChange, Code, Member, MemberList, MemberRequest, MembersRequest, Stage};
+use client::wire::{AnyChange, ClusterMembers, Code, Member, MemberRequest, MembersRequest, Stage};
 use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, explain};
@@ -281,7 +281,7 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
             member.zone.clone(),
             member.http_address.clone(),
             member.peer_address.clone(),
-            remark(member),
+            remark(member, list.standbys.contains(&member.node)),
         ]
     };
     cluster.print(&list, output::table(heading, list.members.iter().map(row)))
@@ -293,26 +293,30 @@ async fn topology(admin: &Admin) -> client::wire::Topology {
     status.and_then(|status| status.topology).unwrap_or_default()
 }
 
-fn remark(member: &Member) -> String {
+fn remark(member: &Member, is_standby: bool) -> String {
     let lacks = member.lacks_bytes.filter(|_| !member.voter);
     let lacks = lacks.map(|bytes| {
         let soon = member.caught_up_in_seconds.filter(|seconds| *seconds > 0);
         let soon = soon.map_or_else(String::new, |seconds| format!(", about {seconds} s"));
         format!("behind by {}{soon}", client::health::format::bytes(bytes as f64))
     });
-    let is = [(member.leader, "leader"), (member.drained, "drained")];
+    let is = [
+        (member.leader, "leader"),
+        (is_standby, "standby"),
+        (member.drained, "drained"),
+    ];
     let is = is.into_iter().filter(|(is, _)| *is).map(|(_, what)| what.to_owned());
     is.chain(lacks).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the leader's member list if the leader is reachable, because only the leader knows the others' replication
 /// progress.
-async fn members_from_leader(admin: &Admin) -> anyhow::Result<MemberList> {
-    let list = admin.members().await?;
+async fn members_from_leader(admin: &Admin) -> anyhow::Result<ClusterMembers> {
+    let list = admin.cluster_members().await?;
     let Some(leader) = list.members.iter().find(|member| member.leader) else {
         return Ok(list);
     };
-    Ok(admin_of(admin, leader)?.members().await.unwrap_or(list))
+    Ok(admin_of(admin, leader)?.cluster_members().await.unwrap_or(list))
 }
 
 /// Returns a client for one member. The address comes from the cluster, so an invalid one is not a usage error.

@@ -1,13 +1,19 @@
 //! `seachange standby`: shows the standbys, and makes them the voters.
 
 mod promote;
+pub mod status;
 mod switch;
 
 use environment::Environment;
 
+use crate::cli::connection::ClusterFlags;
+
 /// The subcommands of `standby`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Show each standby's lag, and whether it could take over; this needs no leader
+    #[command(after_help = "Example:\n  seachange standby status")]
+    Status(ClusterFlags),
     /// Exchange the voters and the standbys, without losing anything; the same command switches back
     #[command(
         alias = "switchover",
@@ -27,6 +33,7 @@ impl Command {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
+            Command::Status(cluster) => status::run(&cluster, &environment).await,
             Command::Switch(arguments) => arguments.run(&environment).await,
             Command::Promote(arguments) => arguments.run(&environment).await,
         }

@@ -23,6 +23,7 @@ const SECTIONS: &Sections = &[
     ("backup", "backup_ paused"),
     ("tiering", "tiering_"),
     ("calls", "calls_"),
+    ("standby", "standby_"),
     ("authentication", "sign_in_"),
     ("storage", "state_ checkpoint_ snapshot stream_ disk_"),
     ("logging", "log_lines_ slow_ traces_ spans_"),

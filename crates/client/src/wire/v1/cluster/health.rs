@@ -206,6 +206,14 @@ pub enum HealthCode {
     TopologyDeviation = 66,
     /// The leader is outside its preferred zones because of a requested transfer, a drain or a rolling restart.
     LeaderDisplaced = 67,
+    /// A standby is far behind the leader.
+    StandbyLagging = 70,
+    /// A standby could not take over.
+    StandbyNotReady = 71,
+    /// The leader has suspended service, because the standbys lag by more than `standby-lag-max-ms`.
+    StandbyLagExceeded = 72,
+    /// `standby-lag-max-ms` is set, but the cluster has no standby that could be promoted.
+    StandbyBoundIneffective = 73,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
@@ -258,6 +266,9 @@ pub struct ClusterOverview {
     pub clients: BTreeMap<String, u64>,
     /// The HTTP addresses of the cluster that has taken over from this one, if any.
     pub served_at: Vec<String>,
+    /// The state of the standbys, if the cluster has any, or a bound on their lag.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::wire::v1::StandbyStatus>,
 }
 
 /// A member, and the status that it reports. The fields from `role` on are null if it is unreachable.
@@ -278,6 +289,9 @@ pub struct MemberHealth {
     /// The member's zone. Omitted if the member has not declared one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
+    /// Whether the member is a standby.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
     /// The version of the member's binary, for display.
     pub binary: String,
     /// Whether the member responded.

@@ -17,8 +17,8 @@ pub use health::{
 pub use level::{LevelAhead, LevelInfo, LevelKnown, LevelRaised, LevelResponse, RaiseRequest};
 pub use setting::{SettingChanged, SettingList, SettingRecord, SettingRequest};
 pub use status::{
-    ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
-    MembersCaution, MembersDryRun, MembersRequest, MembersStep, NodeStatus, Role, TimerBacklog,
+    ClusterMembers, ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest,
+    MemberUpdated, MembersCaution, MembersDryRun, MembersRequest, MembersStep, NodeStatus, Role, TimerBacklog,
 };
 pub use topology::{ClusterSettings, LeaderZones, LeaderZonesChanged, Topology, ZoneTolerance};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};

@@ -120,9 +120,19 @@ pub struct NodeStatus {
     /// The desired topology, if one is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topology: Option<crate::wire::v1::Topology>,
+    /// The node's view of the standbys, if the cluster has any, or a bound on their lag.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::wire::v1::NodeStandbyStatus>,
 }
 
 impl NodeStatus {
+    /// Returns whether the member with the id `node` is a standby.
+    #[must_use]
+    pub fn is_standby(&self, node: u64) -> bool {
+        let mut standbys = self.standby.iter().flat_map(|view| &view.standbys);
+        standbys.any(|standby| standby.node == node)
+    }
+
     /// Returns the status of a node with an empty log, no members and no problems.
     #[must_use]
     pub fn new(node: u64, name: String, cluster: String, role: Role) -> Self {
@@ -164,6 +174,7 @@ impl NodeStatus {
             live_bytes: None,
             stored_bytes: None,
             topology: None,
+            standby: None,
         }
     }
 }
@@ -335,6 +346,24 @@ pub struct LinkedVersion {
 }
 
 /// The response to `GET /v1/members`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = MemberList))]
+#[non_exhaustive]
+pub struct ClusterMembers {
+    /// The log index that the response reflects.
+    pub index: u64,
+    /// The current term.
+    pub term: u64,
+    /// The leader's node id, if known.
+    pub leader: Option<u64>,
+    /// The members, ordered by id.
+    pub members: Vec<Member>,
+    /// The ids of the members that are standbys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<u64>,
+}
+
+/// The fields of [`ClusterMembers`] that releases up to 0.4.0 have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberList {
@@ -371,7 +400,7 @@ pub struct Member {
     /// The member's zone. Omitted if the member has not reported one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Whether the member is a permanent learner.
+    /// Whether the member is a permanent learner, which includes a standby.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub learner: bool,
     /// Whether the member has been drained in preparation for a shutdown.

@@ -45,6 +45,7 @@ pub(super) fn describe(view: &View) -> String {
         parts.push(Vec::from_iter(sentences).join(" "));
     }
     parts.extend(super::topology::desired(overview));
+    parts.extend(overview.standby.as_ref().map(crate::commands::standby::status::summary));
     if !view.applications.is_empty() {
         parts.push(applications(&view.applications));
     }
@@ -128,6 +129,7 @@ fn role(member: &MemberHealth, leader: Option<u64>) -> &'static str {
         // The node has not yet learned that it lost leadership.
         (Some(Role::Leader), None) => "was leader",
         (Some(Role::Candidate), None) => "candidate",
+        (Some(Role::Learner | Role::Follower), None) if member.standby => "standby",
         (Some(Role::Learner), None) => "learner",
         (Some(Role::Follower), None) if member.voter => "voter",
         (Some(Role::Follower), None) => "learner",

@@ -4,12 +4,12 @@ mod hold;
 mod restart_command;
 mod versions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use client::Admin;
 use client::health::Scrape;
-use client::wire::{Member, Status};
+use client::wire::{Member, NodeStatus};
 use environment::{Environment, Instant};
 use machine::Setting;
 use serde_json::json;
@@ -40,7 +40,8 @@ Examples:
   seachange roll --hold --expect-version 0.5.0 --restart 'ssh {host} systemctl restart seachange'
   seachange roll --dry-run
 
-Followers are restarted first, and the leader last. Before each restart, the cluster must be healthy (seachange status --check).
+Standbys are restarted first, and the leader last. An unreachable standby is skipped.
+Before each restart, the cluster must be healthy (seachange status --check).
 Expiring credentials, a lagging backup and timers do not count. If one node's version changes, all nodes must end on that version.
 The command stops at the first problem and prints how to resume.")]
 pub struct Arguments {
@@ -80,10 +81,11 @@ impl Arguments {
     /// The cluster is unhealthy, or a node did not restart in time.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
-        let status = admin.status().await.map_err(explain)?;
+        let status = admin.node_status().await.map_err(explain)?;
         self.check_outage(&status)?;
         let mut roll = Roll {
             pending: None,
+            skipped: BTreeSet::new(),
             expected: ExpectedVersion::new(self.expect_version.clone()),
             since_ms: self.since.unwrap_or_else(|| environment.clock.wall_ms()),
             admin,
@@ -101,7 +103,17 @@ impl Arguments {
         done.map_err(|error| roll.stopped(&error))
     }
 
-    fn check_outage(&self, status: &Status) -> Result<(), CliError> {
+    fn check_outage(&self, status: &NodeStatus) -> Result<(), CliError> {
+        let bounded = status.standby.iter().filter(|view| view.lag_max_ms.is_some());
+        let standbys = bounded.flat_map(|view| &view.standbys).filter(|it| it.counted).count();
+        if (1..=2).contains(&standbys) && !self.allow_outage {
+            let what =
+                format!("the cluster has too few standbys ({standbys}) to keep standby-lag-max-ms while one restarts");
+            return Err(CliError::failed(
+                what,
+                "Unset that setting first, or pass --allow-outage.",
+            ));
+        }
         let voters = status.members.iter().filter(|member| member.voter).count();
         if voters > 2 || self.allow_outage {
             return Ok(());
@@ -118,7 +130,14 @@ struct Roll {
     since_ms: u64,
     /// The names of the members that have not been restarted yet, by id. `None` until the members are selected.
     pending: Option<BTreeMap<u64, String>>,
+    /// The ids of the standbys that were unreachable at the start.
+    skipped: BTreeSet<u64>,
     expected: ExpectedVersion,
+}
+
+/// Returns the key that sorts the members in the order of their restarts.
+fn turn(member: &Member, status: &NodeStatus) -> (bool, bool, u64) {
+    (member.leader, !status.is_standby(member.node), member.node)
 }
 
 struct Wait {
@@ -141,19 +160,30 @@ impl Roll {
         // The members are selected only once, because a node that later crashes and restarts would look as if it had
         // been restarted, although the restart command has not run for it.
         let mut pending = BTreeMap::new();
-        for member in self.wait_until_healthy().await?.members {
-            if self.needs_restart(&member, &self.wait_for_process(&member, 0).await?) {
+        let status = self.wait_until_healthy().await?;
+        for member in status.members.clone() {
+            if status.is_standby(member.node) && self.process_of(&member).await.is_none() {
+                let step = json!({"node": member.node, "name": member.name, "skipped": true});
+                let text = format!(
+                    "skipping the standby {}, which is unreachable: restart it when it returns",
+                    member.name
+                );
+                self.arguments.cluster.print(&step, text)?;
+                self.skipped.insert(member.node);
+            } else if self.needs_restart(&member, &self.wait_for_process(&member, 0).await?) {
                 pending.insert(member.node, member.name);
             }
         }
         self.record_start_time(Some(self.since_ms)).await;
         loop {
             self.pending = Some(pending.clone());
-            let members = self.wait_until_healthy().await?.members;
+            let mut status = self.wait_until_healthy().await?;
+            let mut members = std::mem::take(&mut status.members);
+            members.retain(|member| !self.skipped.contains(&member.node));
             let left = || members.iter().filter(|member| pending.contains_key(&member.node));
             // The order is recomputed each time, because leadership moves away from a node that stops.
-            let Some(member) = left().min_by_key(|member| (member.leader, member.node)) else {
-                return self.finish(&members).await;
+            let Some(member) = left().min_by_key(|member| turn(member, &status)) else {
+                return self.finish(&members, status.standby.is_some()).await;
             };
             let before = self.wait_for_process(member, 0).await?;
             let after = self.restart(member, left().count() - 1).await?;
@@ -175,7 +205,7 @@ impl Roll {
     }
 
     /// Checks the members' versions, and prints the result.
-    async fn finish(&self, members: &[Member]) -> anyhow::Result<()> {
+    async fn finish(&self, members: &[Member], has_standbys: bool) -> anyhow::Result<()> {
         let mut versions = BTreeMap::new();
         for member in members {
             let is_ambiguous = members
@@ -198,7 +228,11 @@ impl Roll {
             });
         }
         self.record_start_time(None).await;
-        lines.push("all nodes were restarted, and the cluster is healthy".to_owned());
+        lines.push(if has_standbys {
+            "all reachable nodes were restarted, and the voters are healthy; see `seachange standby status`".to_owned()
+        } else {
+            "all nodes were restarted, and the cluster is healthy".to_owned()
+        });
         let result = json!({"done": true, "versions": versions, "held_level": held_level});
         self.arguments.cluster.print(&result, output::joined(&lines))
     }
@@ -212,10 +246,10 @@ impl Roll {
         }
     }
 
-    async fn list(&self, status: Status) -> anyhow::Result<()> {
+    async fn list(&self, status: NodeStatus) -> anyhow::Result<()> {
         let problems = status::problems(&self.admin, &self.environment).await?;
-        let mut members = status.members;
-        members.sort_by_key(|member| (member.leader, member.node));
+        let mut members = status.members.clone();
+        members.sort_by_key(|member| turn(member, &status));
         for member in &members {
             if self
                 .process_of(member)
@@ -269,14 +303,14 @@ impl Roll {
     }
 
     /// Waits until the cluster is healthy, and returns its status.
-    async fn wait_until_healthy(&self) -> anyhow::Result<Status> {
+    async fn wait_until_healthy(&self) -> anyhow::Result<NodeStatus> {
         let mut wait = self.begin_wait();
         let mut healthy_checks = 0;
         loop {
             let problems = status::problems(&self.admin, &self.environment).await;
             let problems = match problems {
                 Ok(problems) if problems.is_empty() && healthy_checks == REQUIRED_HEALTHY_CHECKS => {
-                    return Ok(self.admin.status().await.map_err(explain)?);
+                    return Ok(self.admin.node_status().await.map_err(explain)?);
                 }
                 Ok(problems) if problems.is_empty() => {
                     healthy_checks += 1;

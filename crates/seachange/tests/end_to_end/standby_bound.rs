@@ -1,0 +1,56 @@
+//! The state of the standbys and the bound on the loss, as an administrator of a secured cluster sees them.
+
+use serde_json::{Value, json};
+
+use crate::binary::{CommandLine, assert_mentions, program};
+use crate::signed::Certificates;
+use crate::wait::until;
+
+const BOUND: &str = "standby-lag-max-ms";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrator_ends_a_suspension() {
+    let certificates = Certificates::new();
+    let environment = certificates.environment(None);
+    let mut cluster = certificates.cluster(2, &[]).await;
+    let mut line = certificates.administrator(&cluster, 0, "admin");
+    line.ok(&["access", "require"]);
+    let flags = certificates.flags();
+    let flags = flags.iter().map(String::as_str).chain(["--standby", "--zone", "west"]);
+    cluster.add(program(), &Vec::from_iter(flags)).await.unwrap();
+    let status = || line.json(&["standby", "status"]);
+    until(&environment, "the standby", || status()["can_take_over"] == true).await;
+    assert!(status()["standbys"][0]["lag_ms"].is_u64());
+    assert_mentions(&line.ok(&["members", "list"]), &["standby"]);
+    assert_mentions(&line.ok(&["status"]), &[" standby ", "can take over"]);
+
+    // Without a leader, the standby still describes itself.
+    line.ok(&["settings", "set", BOUND, "2s"]);
+    cluster.kill(0).unwrap();
+    cluster.kill(1).unwrap();
+    line.line = CommandLine::at(cluster.nodes()[2].http().to_owned());
+    let status = line.json(&["standby", "status"]);
+    assert_eq!(
+        [&status["leader"], &status["can_take_over"]],
+        [&Value::Null, &json!(true)]
+    );
+
+    cluster.kill(2).unwrap();
+    cluster.restart(0).await.unwrap();
+    cluster.restart(1).await.unwrap();
+    line.line = CommandLine::at(cluster.nodes()[0].http().to_owned());
+    let status = || line.json(&["standby", "status"]);
+    until(&environment, "the suspension", || status()["suspended"] == true).await;
+    let follower = usize::from(status()["leader"] == 1);
+    line.line = CommandLine::at(cluster.nodes()[follower].http().to_owned());
+    let remedy = format!("settings unset {BOUND}");
+    let write = ["settings", "set", "remove-dead-seconds", "1h"];
+    line.fails(&[&write[..], &["--timeout", "1s"]].concat(), &remedy);
+    assert_mentions(&line.run(&["status"]).out, &[&remedy]);
+    line.ok(&["settings", "unset", BOUND]);
+    line.ok(&write);
+
+    // An absent standby does not prevent a rolling restart.
+    line.ok(&["roll", "--dry-run", "--allow-outage"]);
+    cluster.stop().await;
+}
