@@ -112,3 +112,17 @@ test("members are added, drained, replaced and removed", async ({ page, startClu
     await checkPage(page, "members-no-quorum");
   });
 });
+
+test("standbys show their lag", async ({ page, startCluster }) => {
+  const cluster = await startCluster(1);
+  const standby = await cluster.addNode("west", "--standby", "--zone", `west${HTML}`);
+  await open(page, cluster.node("a"), "/members");
+  await expect(rowOf(page, "west")).toContainText("Standby");
+  const row = page.getByRole("table", { name: "Standbys" }).getByRole("row", { name: "west" });
+  await expect(row).toContainText(/\d\.\d sYes/);
+  await cluster.cli("settings", "set", "standby-lag-max-ms", "2s");
+  await standby.kill();
+  await expect(row).toContainText("Unreachable");
+  await expect(page.getByText("Service is suspended, because")).toBeVisible();
+  await checkPage(page, "members-standbys");
+});
