@@ -5,6 +5,7 @@ use axum::extract::Request;
 use client::wire::{Code, PromotionReport, PromotionRequest, ReusedOffset};
 use machine::PromotionError;
 
+use super::service;
 use crate::codes::ApiError;
 use crate::http::error_sets::ControlProblems;
 use crate::service::Api;
@@ -34,7 +35,12 @@ pub(crate) async fn promote(api: Api, request: Request) -> Result<Json<Promotion
     responses((status = 200, description = "The effects that the promotion would have.", body = PromotionReport), ControlProblems),
 )]
 pub(crate) async fn dry_run(api: Api, request: Request) -> Result<Json<PromotionReport>, ApiError> {
-    run(&api, request, true).await
+    let headers = request.headers().clone();
+    let (report, status) = futures::join!(run(&api, request, true), service::observe(&api, &headers));
+    let mut report = report?;
+    let obstacles = status.standbys.iter().flat_map(service::describe_obstacles);
+    report.warnings.extend(obstacles);
+    Ok(report)
 }
 
 async fn run(api: &Api, request: Request, is_dry_run: bool) -> Result<Json<PromotionReport>, ApiError> {

@@ -2,10 +2,8 @@
 
 use axum::Json;
 use axum::http::HeaderMap;
-use client::health;
 use client::wire::StandbyStatus;
 
-use crate::cluster::health::observe_members;
 use crate::cluster::status::{HealthHeaders, NO_STORE};
 use crate::http::error_sets::AnyProblems;
 use crate::service::Api;
@@ -19,8 +17,5 @@ use crate::service::Api;
     responses((status = 200, description = "The standbys, as seen by the node that receives the request.", body = StandbyStatus), AnyProblems),
 )]
 pub(crate) async fn show(api: Api, headers: HeaderMap) -> (HealthHeaders, Json<StandbyStatus>) {
-    let overview = health::evaluate(&observe_members(&api, &headers, None).await).overview;
-    let mut status = overview.standby.unwrap_or_default();
-    status.leader = overview.leader;
-    (NO_STORE, Json(status))
+    (NO_STORE, Json(super::service::observe(&api, &headers).await))
 }

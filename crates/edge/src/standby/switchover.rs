@@ -3,8 +3,9 @@
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{Code, MembersDryRun, Planned, SwitchoverRequest};
-use machine::{Body, PlanMembers};
+use machine::{Body, NodeId, PlanMembers};
 
+use super::service;
 use crate::codes::ApiError;
 use crate::http::error_sets::ControlProblems;
 use crate::members;
@@ -40,6 +41,7 @@ pub(crate) async fn dry_run(api: Api, request: Request) -> Result<Json<MembersDr
 }
 
 async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), ApiError> {
+    let headers = request.headers().clone();
     let request = api.buffer_json(request, "a switchover").await?;
     let input: SwitchoverRequest = request.parse_json("{\"zone\": NAME}")?;
     let (_, catalog) = api.fresh_catalog().await?;
@@ -59,6 +61,26 @@ async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Api
             "has no standbys"
         };
         return Err(refused(&format!("zone {zone:?} {detail}")));
+    }
+    let status = service::observe(api, &headers).await;
+    for standby in status
+        .standbys
+        .iter()
+        .filter(|standby| !standby.can_take_over() || !standby.counted)
+    {
+        plan.voters.remove(&NodeId(standby.node));
+        if !input.allow_degraded || plan.voters.is_empty() {
+            let state = if standby.reachable {
+                "has not caught up"
+            } else {
+                "does not respond"
+            };
+            let cause = service::describe_obstacles(standby).next();
+            let cause = cause.unwrap_or_else(|| format!("{} {state}", standby.name));
+            return Err(refused(&format!(
+                "a standby cannot take over ({cause}): repair it, or pass --allow-degraded to proceed with the others"
+            )));
+        }
     }
     Ok((request, plan))
 }

@@ -23,6 +23,13 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.tiering_damage());
     problems.extend(handle.call_problems(summary));
+    if let Some(promise) = handle.promoter.open_promise() {
+        let (name, candidate) = (catalog.node_name(handle.node), catalog.node_name(promise.candidate));
+        problems.push(ProblemKind::ReplicationStalled.with(format!(
+            "node {name} accepts no entries, because it has promised a new epoch to {candidate}. If that promotion was \
+             interrupted, start {candidate}; if {candidate} is lost, promote again or replace {name}"
+        )));
+    }
     if let Some(work) = handle.disk_space.blocked_work() {
         let name = catalog.node_name(handle.node);
         problems.push(ProblemKind::SnapshotTooLarge.with(format!("node {name} has no disk space for {work}")));
