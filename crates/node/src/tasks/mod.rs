@@ -369,6 +369,7 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
         options,
         watch: watch(node),
         gate: gate(node),
+        group: node.group.clone(),
         clocks: node.clocks.clone(),
         commands: node.clone(),
         lifecycle: node.maintenance.lifecycle().clone(),

@@ -196,4 +196,30 @@ impl Bucket {
         let write = self.store.put(&key, MARKER_CONTENTS.to_vec());
         self.run(&key, PROBE_TIMEOUT, write).await
     }
+
+    fn epoch_key(&self, epoch: u64) -> String {
+        self.key_of(&format!("_epoch-{epoch}"))
+    }
+
+    pub async fn write_epoch_marker(&self, epoch: u64) -> Result<(), Error> {
+        let key = self.epoch_key(epoch);
+        let write = self.store.put(&key, MARKER_CONTENTS.to_vec());
+        self.run(&key, PROBE_TIMEOUT, write).await
+    }
+
+    /// Fails if a later epoch of the cluster uses the bucket. Both epochs refer to the objects from before the later one.
+    pub async fn require_latest_epoch(&self, epoch: u64) -> Result<(), Error> {
+        let key = self.epoch_key(epoch + 1);
+        match self.run(&key, PROBE_TIMEOUT, self.store.download(&key)).await {
+            Err(Error::Object {
+                error: ObjectError::NotFound,
+                ..
+            }) => Ok(()),
+            Err(error) if !error.is_wrong_contents() => Err(error),
+            Ok(_) | Err(_) => Err(Error::Failed(format!(
+                "a recovery or a promotion has started a later epoch of this cluster, which may need the objects; stop \
+                 these nodes, or delete {key} if that epoch was abandoned"
+            ))),
+        }
+    }
 }

@@ -8,13 +8,14 @@ use futures::{StreamExt, TryStreamExt};
 use machine::tiering::{Retired, Segment, State, Step};
 use machine::{Body, Commands, Decision, Index, Offset};
 use store::streams::tiering::{BlockRef, ClosedSegment};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::bucket::Bucket;
 use super::status::Activity;
 use super::{Error, Options, Tier};
 use crate::background::{LeaderGate, StateWatch};
 use crate::backup::{self, History};
+use crate::raft::Group;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
 
@@ -34,6 +35,7 @@ pub(crate) struct Offloader {
     pub options: Options,
     pub watch: StateWatch,
     pub gate: LeaderGate,
+    pub group: Group,
     pub clocks: Clocks,
     pub commands: Arc<dyn Commands>,
     pub lifecycle: Lifecycle,
@@ -46,7 +48,30 @@ pub(crate) struct Offloader {
 impl Offloader {
     pub async fn run(self) {
         if let Ok(bucket) = self.tier.bucket() {
-            futures::future::join(self.keep_uploading(&bucket), self.keep_deleting(&bucket)).await;
+            futures::future::join3(
+                self.announce_epoch(&bucket),
+                self.keep_uploading(&bucket),
+                self.keep_deleting(&bucket),
+            )
+            .await;
+        }
+    }
+
+    /// Stops the deletions of all earlier epochs, whose leaders may still be running.
+    async fn announce_epoch(&self, bucket: &Bucket) {
+        let (mut epoch, mut delay) = (self.watch.catalog().epoch(), POLL_INTERVAL);
+        // A leader looks only for the epoch after its own, which may have ended before it wrote its marker.
+        while epoch > 1 && self.watch.pause(delay).await {
+            if !self.has_bucket() {
+                continue;
+            }
+            match bucket.write_epoch_marker(epoch).await {
+                Ok(()) => (epoch, delay) = (epoch - 1, POLL_INTERVAL),
+                Err(error) => {
+                    warn!(%error, "cannot record the cluster's epoch in the bucket yet");
+                    delay = (delay * 2).min(RETRY_DELAY_MAX);
+                }
+            }
         }
     }
 
@@ -176,12 +201,16 @@ impl Offloader {
         Ok(())
     }
 
-    /// Deletes a batch of the retired uploads whose delay has passed, and to which no backup refers. Returns whether
-    /// the batch was full.
+    /// Deletes a batch of the retired uploads whose delay has passed, and which no backup and no standby can need.
+    /// Returns whether the batch was full.
     async fn delete_retired(&self, bucket: &Bucket) -> Result<bool, Error> {
         let (state, now) = (self.state(), self.clocks.log_time());
         let age = |retired: &Retired| Duration::from_millis(now.0.saturating_sub(retired.time.0));
         let old = (state.retired.values()).filter(|retired| age(retired) >= self.options.deletion_delay);
+        // Every promotion keeps the entries that a majority of the standbys has.
+        let (catalog, members) = (self.watch.catalog(), self.group.view().members);
+        let has = |node, index| (members.iter()).any(|member| member.node == node && member.matched >= Some(index));
+        let old = old.filter(|retired| catalog.is_standby_majority(|node| has(node, retired.index)));
         // A deletion in another bucket would succeed, and the objects would then be forgotten.
         if old.clone().next().is_none() || !self.has_bucket() {
             return Ok(false);
@@ -193,6 +222,7 @@ impl Offloader {
             return Ok(false);
         }
         self.gate.confirm().await.map_err(Error::failed)?;
+        bucket.require_latest_epoch(catalog.epoch()).await?;
         let delete = |block: BlockRef| async move {
             if let Some(copies) = &self.copies {
                 copies.delete(&block).await?;

@@ -31,7 +31,7 @@ impl Application for Emitter {
     }
 }
 
-fn registry() -> Registry {
+pub fn registry() -> Registry {
     Registry::new(vec![NativeApplication::new("teller", Version(1), Emitter)])
 }
 
@@ -62,7 +62,7 @@ impl World {
         world
     }
 
-    async fn install(&self, members: &[&Member]) {
+    pub async fn install(&self, members: &[&Member]) {
         let plan = PlanApplication {
             manifest: manifest(),
             code: Code::Native,
@@ -74,7 +74,7 @@ impl World {
     }
 
     /// Emits `count` events of about 400 bytes each.
-    async fn emit(&self, members: &[&Member], count: usize) {
+    pub async fn emit(&self, members: &[&Member], count: usize) {
         for number in 0..count {
             let request = Request {
                 caller: None,
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    async fn trim(&self, members: &[&Member], start: u64) -> Decision {
+    pub async fn trim(&self, members: &[&Member], start: u64) -> Decision {
         let starts = [(STREAM.to_owned(), Offset(start))].into();
         self.propose(members, Body::TrimStreams(TrimStreams { starts })).await
     }
