@@ -44,6 +44,8 @@ pub struct PeerMetrics {
     pub heartbeat: Histogram,
     /// Number of failed connection attempts, broken connections and timeouts.
     pub failures: Counter,
+    /// Bytes by which compression has reduced the frames to the peer.
+    pub saved_bytes: Counter,
     lost: AtomicBool,
     last_contact_ms: AtomicU64,
 }
@@ -55,6 +57,7 @@ impl PeerMetrics {
             append: Histogram::seconds(),
             heartbeat: Histogram::seconds(),
             failures: Counter::default(),
+            saved_bytes: Counter::default(),
             lost: AtomicBool::new(false),
             last_contact_ms: AtomicU64::new(milliseconds(now)),
         }

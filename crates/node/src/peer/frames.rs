@@ -39,6 +39,10 @@ pub enum Kind {
     Append = 10,
     /// An AppendEntries request on a dedicated streaming connection. Responses are sent in order.
     AppendStream = 14,
+    /// Like `AppendStream`, with a [compressed](super::compression) body. Requires level 5.
+    CompressedAppendStream = 15,
+    /// Like `Response`, with a compressed chunk of a snapshot. Requires level 5.
+    CompressedResponse = 16,
     /// A vote request.
     Vote = 11,
     /// A pre-vote request.
@@ -115,6 +119,8 @@ impl Kind {
         Kind::Dismissal,
         Kind::Append,
         Kind::AppendStream,
+        Kind::CompressedAppendStream,
+        Kind::CompressedResponse,
         Kind::Vote,
         Kind::PreVote,
         Kind::TransferLeader,
@@ -287,7 +293,7 @@ pub async fn exchange(stream: &mut Box<dyn Stream>, request: Frame) -> io::Resul
     read(stream).await
 }
 
-/// Reads the next frame. Returns `None` if the stream ends cleanly between frames.
+/// Reads the next frame, and decompresses it if necessary. Returns `None` if the stream ends cleanly between frames.
 ///
 /// # Errors
 /// Returns any I/O error, or `InvalidData` for a malformed frame, after which the connection must be closed.
@@ -326,7 +332,7 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
     if group != GroupId::FIRST {
         return Err(invalid(format!("received a frame for unknown group {group}")));
     }
-    Ok(Some(Frame { kind, id, body }))
+    super::compression::decompress(Frame { kind, id, body }).map(Some)
 }
 
 /// Reads a frame's body. The buffer grows as data arrives, so a length field alone cannot cause a large allocation.

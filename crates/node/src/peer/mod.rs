@@ -2,6 +2,7 @@
 
 pub mod address_book;
 pub mod caller;
+mod compression;
 pub mod dismissal;
 pub mod empty_node;
 pub mod frames;

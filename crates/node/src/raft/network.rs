@@ -161,8 +161,10 @@ impl Network {
         let (sent, in_flight) = mpsc::unbounded_channel();
         let clock = self.peers.environment().clock.clone();
         let requests = futures::stream::iter([first]).chain(input);
+        let compress = |frame| self.peers.compress_for(self.target, frame);
         let pacer = Arc::new(Pacer::new(self.peers.environment().clone(), positions));
-        let mut sending = Box::pin(send_appends(requests, write, sent, clock, pacer.clone(), is_outdated).fuse());
+        let mut sending =
+            Box::pin(send_appends(requests, write, sent, clock, pacer.clone(), is_outdated, compress).fuse());
         let responses = Responses::new(
             read,
             in_flight,
@@ -213,6 +215,7 @@ async fn send_appends(
     clock: Arc<dyn Clock>,
     pacer: Arc<Pacer>,
     is_outdated: impl Fn() -> bool,
+    compress: impl Fn(Frame) -> Frame,
 ) {
     futures::pin_mut!(requests);
     let mut out = BytesMut::new();
@@ -222,8 +225,9 @@ async fn send_appends(
         let delay = last.and_then(|last| pacer.record_request(last, now));
         let mut in_flight = InFlight::new(&request, now);
         let frame = Frame::new(Kind::AppendStream, 0, codec::encode_append(request));
-        frames::put(&frame, &mut out);
-        in_flight.bytes = out.len();
+        // The follower writes the uncompressed entries, so their size determines the timeout.
+        in_flight.bytes = frame.body.len();
+        frames::put(&compress(frame), &mut out);
         if sent.send(in_flight).is_err()
             || is_outdated()
             || write.write_all(&out).await.is_err()

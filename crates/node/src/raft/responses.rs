@@ -26,7 +26,7 @@ pub(super) struct InFlight {
     /// The request's last entry, or `previous` if the request has no entries.
     last: Option<LogId>,
     sent_at: Instant,
-    /// The size of the request's frame.
+    /// The size of the request, before compression.
     pub bytes: usize,
 }
 

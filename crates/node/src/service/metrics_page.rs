@@ -272,6 +272,13 @@ impl Observed {
         for (peer, metrics) in &peers {
             failures.of(&[("peer", peer)], metrics.failures.get());
         }
+        let mut saved = page.counter(
+            "seachange_peer_compression_saved_bytes_total",
+            "Bytes that compression has saved in the entries and snapshots for a peer in another zone.",
+        );
+        for (peer, metrics) in &peers {
+            saved.of(&[("peer", peer)], metrics.saved_bytes.get());
+        }
     }
 
     fn driver_part(&self, page: &mut Page) {

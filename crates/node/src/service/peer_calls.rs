@@ -133,6 +133,8 @@ impl PeerCallHandler {
             | Kind::Dismissal
             | Kind::Append
             | Kind::AppendStream
+            | Kind::CompressedAppendStream
+            | Kind::CompressedResponse
             | Kind::Vote
             | Kind::PreVote
             | Kind::TransferLeader

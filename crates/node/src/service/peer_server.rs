@@ -265,6 +265,9 @@ impl Server {
             _ => self.calls.handle_call(caller, certified, frame.kind, frame.body).await,
         };
         match responded {
+            Ok(body) if matches!(frame.kind, Kind::SnapshotRead | Kind::SnapshotFileRead) => self
+                .peers
+                .compress_for(caller, Frame::new(Kind::Response, frame.id, body)),
             Ok(body) => Frame::new(Kind::Response, frame.id, body),
             Err(failure) => Frame::new(Kind::Failed, frame.id, failure.to_string()),
         }

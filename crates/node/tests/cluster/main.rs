@@ -3,6 +3,7 @@
 //! The clock, the scheduler and the network are simulated. So is the disk, unless a test needs real files or the storage engine.
 
 mod collection;
+mod compression;
 mod connections;
 mod copy;
 mod damage;
@@ -28,6 +29,7 @@ mod standby;
 mod streams;
 mod supervision;
 mod tasks;
+mod tiering;
 mod timers;
 mod topology;
 mod world;

@@ -16,7 +16,7 @@ use crate::simulation::simulate;
 use crate::world::{Adder, Member, World};
 
 /// Returns the node's metrics page.
-fn page_of(member: &Member) -> String {
+pub fn page_of(member: &Member) -> String {
     let mut page = Page::default();
     member.node.observed().page(&mut page);
     page.text()
