@@ -58,7 +58,9 @@ pub use lifecycle::restore::{
 };
 pub use lifecycle::supervision::task_group;
 pub use members::level_hold::FILE as LEVEL_HOLD_FILE;
-pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover, salvage};
+pub use members::recovery::{
+    PlannedLog, Recovery, RecoveryError, Survivor, collect, recover, recover_with_voters, salvage,
+};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
 pub use state::buffer_limits::BufferLimits;

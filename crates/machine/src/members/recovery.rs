@@ -11,7 +11,15 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
     }
     catalog.unregister(how.dead.iter().copied());
     catalog.cluster.standby.is_switching = false;
-    standby::leave(catalog, index, &(&how.dead | &[how.survivor].into()));
+    // The zone of a standby that becomes the voter cannot have standbys.
+    let is_promoted = catalog.is_standby(how.survivor);
+    let leaving = if is_promoted {
+        &catalog.cluster.standby.nodes
+    } else {
+        &how.dead
+    }
+    .clone();
+    standby::leave(catalog, index, &leaving);
     // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;

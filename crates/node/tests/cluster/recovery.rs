@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use environment::timeout;
-use machine::{Index, NodeId, Recover};
+use machine::{Body, Catalog, Index, Level, MemberUpdate, NodeId, Recover, UpdateMember};
 use node::{ExitReason, PlannedLog, RecoveryError, StartError, Survivor};
 use store::log::{Identity, Log};
 
@@ -18,7 +18,7 @@ pub fn planned_log(survivor: &Survivor) -> PlannedLog {
     }
 }
 
-async fn collect(world: &World, name: &str) -> Survivor {
+pub async fn collect(world: &World, name: &str) -> Survivor {
     let reported = node::collect(&world.environment, world.backend(), &world.data(name)).await;
     reported.expect("the survivor's data can be read")
 }
@@ -159,4 +159,89 @@ fn interrupted_recovery_must_be_repeated() {
         assert_eq!(a.cluster.catalog().voters, [survivor.node].into());
         stop(a).await;
     });
+}
+
+/// Loses the only voter of a cluster with three learners, and recovers from the first with the voters at `named`.
+async fn recover_learners(level: Level, are_standbys: bool, named: &[usize]) {
+    const NAMES: [&str; 3] = ["learner1", "learner2", "learner3"];
+    let mut world = World::new();
+    world.configure = Box::new(move |config| config.level_max = level);
+    let a = world.start("a", &[1], None).await;
+    world.until(&a, "the level", |status, _| status.level == level).await;
+    let mut learners = Vec::new();
+    for name in NAMES {
+        learners.push(world.start(name, &[1], Some(&a.peer)).await);
+    }
+    let ids = Vec::from_iter(learners.iter().map(|learner| learner.cluster.status().node));
+    for node in ids.iter().copied().filter(|_| are_standbys) {
+        let update = MemberUpdate::Standby { zone: "west".into() };
+        world
+            .propose(&[&a], Body::UpdateMember(UpdateMember { node, update }))
+            .await;
+    }
+    world
+        .until(&learners[0], "the members", |status, catalog| {
+            catalog.learners.len() == 3 && status.applied == a.cluster.status().applied
+        })
+        .await;
+    let lost = a.cluster.status().node;
+    for member in learners.into_iter().rev().chain([a]) {
+        stop(member).await;
+    }
+    let (survivor, data) = (collect(&world, NAMES[0]).await, world.data(NAMES[0]));
+    assert!(survivor.learners.iter().eq(&ids));
+    let recover = async |voters: &BTreeSet<NodeId>| {
+        let how = Recover {
+            survivor: survivor.node,
+            dead: [lost].into(),
+            held: survivor.last.0,
+            committed: survivor.committed,
+            reason: String::new(),
+        };
+        node::recover_with_voters(
+            &world.environment,
+            world.backend(),
+            &data,
+            planned_log(&survivor),
+            how,
+            voters,
+        )
+        .await
+    };
+    assert!(matches!(recover(&[lost].into()).await, Err(RecoveryError::Rejected(_))));
+    let voters = BTreeSet::from_iter(named.iter().map(|position| ids[*position]));
+    let first = recover(&voters).await.unwrap();
+    drop_last_record(&world, NAMES[0], &survivor).await;
+    assert_eq!(recover(&voters).await.unwrap(), first);
+
+    let mut members = Vec::new();
+    for name in NAMES {
+        members.push(world.start(name, &[1], None).await);
+    }
+    let is_done = |catalog: &Catalog| catalog.voters == voters && catalog.members_change().is_none();
+    world
+        .until(&members[1], "the voters", |_, catalog| {
+            catalog.epoch() == 2 && is_done(catalog)
+        })
+        .await;
+    let catalog = members[1].cluster.catalog();
+    assert!(
+        ids.iter()
+            .all(|node| catalog.member_attributes(*node).learner != voters.contains(node))
+    );
+    assert!(catalog.cluster.standby.nodes.is_empty());
+    for member in members {
+        stop(member).await;
+    }
+}
+
+#[test]
+fn named_learners_become_voters_at_released_levels() {
+    simulate(recover_learners(Level(2), false, &[0, 1, 2]));
+    simulate(recover_learners(Level(4), false, &[1]));
+}
+
+#[test]
+fn named_standbys_become_voters() {
+    simulate(recover_learners(machine::LEVEL_MAX, true, &[0, 1]));
 }

@@ -141,7 +141,18 @@ async fn cluster_recovers_from_one_of_three() {
     let survivor = file("a.json", line.ok(&["recover", "collect", "--data", &data]));
     let error = line.fails(1, &["recover", "plan", &survivor, "--destroyed", "b"]);
     assert_mentions(&error, &["c (node ", "--destroyed"]);
-    let plan = line.ok(&["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"]);
+    let planning = [
+        "recover",
+        "plan",
+        &survivor,
+        "--destroyed",
+        "b",
+        "--destroyed",
+        "c",
+        "--voter",
+    ];
+    assert_mentions(&line.fails(1, &[&planning[..], &["b"]].concat()), &["--voter"]);
+    let plan = line.ok(&[&planning[..], &["a"]].concat());
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
     assert!(refused.contains(&survivor), "{refused}");
     let plan = file("plan.json", plan);

@@ -3,6 +3,7 @@
 
 mod damaged_log;
 pub(crate) mod extension;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -76,6 +77,8 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The names of the members that the node knows.
     pub names: BTreeMap<NodeId, String>,
+    /// The members that do not become voters by themselves if the cluster continues from this node.
+    pub learners: BTreeSet<NodeId>,
     /// Whether the log may lack entries that the node had acknowledged.
     pub is_damaged: bool,
 }
@@ -246,6 +249,10 @@ pub(crate) fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryE
     let applied = directory.machine.applied();
     let (committed, _) = directory.log.read_committed().unwrap_or_default();
     let names = catalog.cluster.nodes.iter();
+    // A recovery from a standby ends the role of all standbys.
+    let keeps_standbys = !catalog.is_standby(directory.identity.node);
+    let stays_learner =
+        |node: &NodeId| catalog.member_attributes(*node).learner || (keeps_standbys && catalog.is_with_standbys(*node));
     Ok(Survivor {
         cluster: directory.identity.cluster,
         node: directory.identity.node,
@@ -255,13 +262,15 @@ pub(crate) fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryE
         applied,
         digest: directory.machine.digest(),
         voters: members.voters,
+        learners: catalog.cluster.nodes.keys().copied().filter(stays_learner).collect(),
         is_damaged: directory.is_damaged,
         names: names.map(|(node, known)| (*node, known.name.clone())).collect(),
     })
 }
 
 /// Makes the stopped node in `data` the only voter of its cluster. Members that are not listed as `dead` become
-/// learners, and vote again once they have caught up. Repeating a recovery succeeds, until the node has started.
+/// learners, and the former voters among them vote again once they have caught up. Repeating a recovery succeeds, until the
+/// node has started.
 ///
 /// # Errors
 /// Fails if the node is running or is not the planned survivor, if its log has changed since the plan, or on an I/O
@@ -273,7 +282,22 @@ pub async fn recover(
     planned: PlannedLog,
     how: Recover,
 ) -> Result<Recovery, RecoveryError> {
-    recover_boxed(environment, &backend, data, planned, how).await
+    recover_with_voters(environment, backend, data, planned, how, &BTreeSet::new()).await
+}
+
+/// Like [`recover`], but exactly `voters` vote once they have caught up, unless the set is empty.
+///
+/// # Errors
+/// Fails like [`recover`], or if one of `voters` is not a survivor.
+pub async fn recover_with_voters(
+    environment: &Environment,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
+    data: &Path,
+    planned: PlannedLog,
+    how: Recover,
+    voters: &BTreeSet<NodeId>,
+) -> Result<Recovery, RecoveryError> {
+    recover_boxed(environment, &backend, data, planned, how, voters).await
 }
 
 fn recover_boxed<'a>(
@@ -282,6 +306,7 @@ fn recover_boxed<'a>(
     data: &'a Path,
     planned: PlannedLog,
     how: Recover,
+    voters: &'a BTreeSet<NodeId>,
 ) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
     Box::pin(async move {
         let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
@@ -289,7 +314,7 @@ fn recover_boxed<'a>(
             match extension::is_recorded(environment, data, &directory, planned) {
                 Ok(is_extended) => {
                     let how = how.with_nonce(environment.chance.next_u64());
-                    force(&directory, planned, is_extended, how).await
+                    force(&directory, planned, is_extended, how, voters).await
                 }
                 Err(error) => Err(error.into()),
             }
@@ -322,14 +347,18 @@ pub fn ends_with_recovery(log: &Log) -> bool {
     final_recovery(log).is_some()
 }
 
-/// Returns the log's last entry and its index, if it is a recovery.
+/// Returns the recovery with which the log ends, and its index. The entries that name the voters may follow it.
 fn final_recovery(log: &Log) -> Option<(Index, Recover)> {
-    let (last, _) = log.last()?;
-    let records = log.read(last, last.next(), RECOVERY_READ_BYTES).ok()?;
-    match Entry::from_bytes(raft::entry_of(records.last()?)?).ok()?.body {
-        Body::Recover(recover) => Some((last, recover)),
-        _ => None,
+    // The search ends at the blank entry of the first leader after the recovery.
+    for index in (log.first().0..=log.last()?.0.0).rev().map(Index) {
+        let records = log.read(index, index.next(), RECOVERY_READ_BYTES).ok()?;
+        match Entry::from_bytes(raft::entry_of(records.last()?)?).ok()?.body {
+            Body::Recover(recover) => return Some((index, recover)),
+            body if voters::may_follow_recovery(&body) => {}
+            _ => break,
+        }
     }
+    None
 }
 
 /// Returns the last entry before an interrupted recovery of `node`, if the log ends with one.
@@ -364,6 +393,7 @@ async fn force(
     planned: PlannedLog,
     is_extended: bool,
     how: Recover,
+    voters: &BTreeSet<NodeId>,
 ) -> Result<Recovery, RecoveryError> {
     if directory.identity.node != how.survivor {
         return Err(RecoveryError::OtherNode(format!(
@@ -374,11 +404,15 @@ async fn force(
     let (members, catalog) = directory.members()?;
     // The last checkpoint can predate the founding entry.
     let level = directory.identity.level.max(catalog.cluster.level);
-    // An earlier run may have been interrupted after it had written both entries.
+    let naming = voters::entries(&catalog, level, &how, voters)?;
+    // An earlier run may have been interrupted after it had written the recovery's entry.
     if let Some((index, written)) = final_recovery(&directory.log)
         && (written.held == planned.last.0 || is_extended && index != planned.last.0)
         && written.dead == how.dead
     {
+        name_voters(directory, index, naming)
+            .await
+            .map_err(RecoveryError::Interrupted)?;
         return Ok(Recovery { index, level });
     }
     let last = directory.last()?;
@@ -406,10 +440,34 @@ async fn force(
         .ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))?;
     let written = write_records(directory, last, term, vec![members, recover_entry]).await;
     written.map_err(RecoveryError::Interrupted)?;
+    name_voters(directory, at.next(), naming)
+        .await
+        .map_err(RecoveryError::Interrupted)?;
     Ok(Recovery {
         index: at.next(),
         level,
     })
+}
+
+/// Makes `entries` the only ones after the entry `recovery`. No other node has those of an earlier run, because the survivor
+/// has not led since.
+async fn name_voters(directory: &DataDirectory, recovery: Index, entries: Vec<Body>) -> Result<(), StorageError> {
+    let log = &directory.log;
+    let Some((last, term)) = log.last() else { return Ok(()) };
+    if last > recovery {
+        wait_for(|done| log.truncate_after(Some(recovery), done)).await?;
+    }
+    let time = directory.machine.time();
+    let record = |(body, index)| raft::machine_record(Index(index), term, Entry { time, body }.to_bytes().into());
+    let records: Vec<Record> = entries
+        .into_iter()
+        .zip(recovery.next().0..)
+        .filter_map(record)
+        .collect();
+    if !records.is_empty() {
+        wait_for(|done| log.append(records, done)).await?;
+    }
+    Ok(())
 }
 
 /// Writes the records of a recovery, which begins `term`, after the entry `last`.

@@ -17,6 +17,9 @@ pub struct Plan {
     pub survivor: Survivor,
     /// The names of the permanently lost members, by id.
     pub destroyed: BTreeMap<u64, String>,
+    /// The names of the new voters, by id. If there are none, all survivors except learners and standbys vote.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voters: BTreeMap<u64, String>,
     /// The last entry that any survivor knew to be committed.
     pub committed: u64,
     /// Whether the cluster may have acknowledged commands that are missing from every survivor's log.
@@ -93,9 +96,57 @@ impl Plan {
             committed: survivors.iter().map(|survivor| survivor.committed).max().unwrap_or(0),
             may_lose: best.voters.iter().any(|voters| is_majority(&lost, voters)),
             destroyed: dead,
+            voters: BTreeMap::new(),
             backup: None,
             reason,
         })
+    }
+
+    /// Makes exactly these survivors the voters, unless the list is empty.
+    ///
+    /// # Errors
+    /// Fails if a name or an id is not that of a survivor.
+    pub fn with_voters(self, voters: &[String]) -> Result<Plan, CliError> {
+        let voters = resolve_members(&self.survivors(), voters).map_err(|error| {
+            let what = format!("among the survivors, {}", error.what);
+            CliError::failed(what, "Give the name or id of a survivor with each --voter.")
+        })?;
+        Ok(Plan { voters, ..self })
+    }
+
+    /// Returns the ids of the named voters.
+    pub fn voter_ids(&self) -> BTreeSet<NodeId> {
+        self.voters.keys().copied().map(NodeId).collect()
+    }
+
+    fn survivors(&self) -> BTreeMap<u64, String> {
+        let mut names = self.survivor.names.clone();
+        names.retain(|node, _| !self.destroyed.contains_key(node));
+        names
+    }
+
+    /// Describes which survivors vote once they have caught up.
+    pub fn roles(&self) -> String {
+        let votes = |node: &u64| {
+            if self.voters.is_empty() {
+                *node == self.survivor.node || !self.survivor.learners.contains(node)
+            } else {
+                self.voters.contains_key(node)
+            }
+        };
+        let (voters, learners): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            self.survivors().into_iter().partition(|(node, _)| votes(node));
+        let list = |names: BTreeMap<u64, String>| Vec::from_iter(names.into_values()).join(", ");
+        let mut text = format!("voters after the recovery: {}", list(voters));
+        if !learners.is_empty() {
+            text += &format!("; without a vote: {}", list(learners));
+            text.extend(
+                self.voters
+                    .is_empty()
+                    .then_some(" (to change that, name all voters with --voter)"),
+            );
+        }
+        text
     }
 
     /// Describes the plan's consequences for the operator.
@@ -209,6 +260,7 @@ mod tests {
             applied: 80,
             digest: String::new(),
             voters: vec![(1..=voters).collect()],
+            learners: BTreeSet::new(),
             names: (1..=voters).map(|node| (node, format!("n{node}"))).collect(),
         }
     }
@@ -227,6 +279,19 @@ mod tests {
         assert!(plan.text().contains("91 to 100"), "{}", plan.text());
         let (log, _) = plan.to_recovery().unwrap();
         assert_eq!((log.cluster, log.last), (ClusterId(1), (Index(100), Term(4))));
+    }
+
+    #[test]
+    fn learners_vote_only_if_they_are_named() {
+        let mut survivors = [1, 4].map(|node| survivor(node, (100 - node, 4), 3));
+        survivors[0].names.insert(4, "n4".to_owned());
+        survivors[0].learners.insert(4);
+        let plan = plan(&survivors, &["n2", "n3"]).unwrap();
+        assert!(plan.roles().contains(": n1; without a vote: n4 ("), "{}", plan.roles());
+        let named = plan.clone().with_voters(&["n1".into(), "4".into()]).unwrap();
+        assert_eq!(named.voter_ids(), [NodeId(1), NodeId(4)].into());
+        assert!(named.roles().ends_with(": n1, n4"), "{}", named.roles());
+        assert!(plan.with_voters(&["n2".into()]).is_err());
     }
 
     #[test]

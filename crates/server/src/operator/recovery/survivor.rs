@@ -28,6 +28,9 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<u64>>,
     /// The names of all members, by id.
     pub names: BTreeMap<u64, String>,
+    /// The members that do not become voters by themselves if the cluster continues from this one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub learners: BTreeSet<u64>,
     /// Whether the member's log may lack entries that it had acknowledged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub damaged: bool,
@@ -52,6 +55,7 @@ impl From<node::Survivor> for Survivor {
             digest: survivor.digest.to_string(),
             voters: survivor.voters.into_iter().map(ids).collect(),
             names,
+            learners: ids(survivor.learners),
             damaged: survivor.is_damaged,
         }
     }

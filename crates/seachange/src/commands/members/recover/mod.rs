@@ -44,6 +44,9 @@ or must be permanently isolated: if a majority of them still runs elsewhere, it 
         /// Name or id of a member that is permanently lost and will never run again
         #[arg(long, value_name = "MEMBER")]
         destroyed: Vec<String>,
+        /// Name or id of a survivor that votes after the recovery; repeat it for each voter [default: all survivors except learners and standbys]
+        #[arg(long = "voter", value_name = "MEMBER")]
+        voters: Vec<String>,
         /// Reason for the recovery, which is recorded
         #[arg(long, default_value = "")]
         reason: String,
@@ -90,13 +93,15 @@ impl Command {
             Command::Plan {
                 survivors,
                 destroyed,
+                voters,
                 reason,
                 backup,
             } => {
                 let survivors: Vec<Survivor> = survivors.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
-                let mut plan = Plan::of(&survivors, &destroyed, reason)?;
+                let mut plan = Plan::of(&survivors, &destroyed, reason)?.with_voters(&voters)?;
                 plan.backup = backup.examine(&plan, &environment).await?;
                 output::progress(plan.text());
+                output::progress(plan.roles());
                 output::json(&plan)
             }
             Command::Apply {
@@ -109,9 +114,9 @@ impl Command {
                 backup
                     .catch_up(&mut plan, &data, accept_backup_loss, &environment)
                     .await?;
-                let (last, entry) = plan.to_recovery()?;
-                let recovery = node::recover(&environment, backend, &data, last, entry).await;
-                let node::Recovery { index, level } = recovery.map_err(failure)?;
+                let ((last, entry), voters) = (plan.to_recovery()?, plan.voter_ids());
+                let recovery = node::recover_with_voters(&environment, backend, &data, last, entry, &voters);
+                let node::Recovery { index, level } = recovery.await.map_err(failure)?;
                 crate::server::departed::clear_mark(&*environment.disk, &data)?;
                 let end = plan.backup.as_ref().and_then(|it| it.last);
                 // The entry before `index` is the new membership.
