@@ -37,6 +37,8 @@ export interface Application {
   config?: Config<unknown>[];
   /** The names of the endpoints that the application calls. */
   endpoints?: string[];
+  /** Whether the `Idempotency-Key` of a call derives from that of its command. Requires level 5. */
+  propagateIdempotencyKeys?: boolean;
   /** The history, oldest first, from `src/migrations/index.ts`. It replaces shapes, moves and steps. */
   migrations?: Migration[] | null;
   moves?: Move[];
@@ -47,5 +49,6 @@ export interface Application {
 /** Declares the application. The result must be the default export of `src/app.ts`. */
 export function application(declaration: Application): Required<Application> {
   const lists = { commands: [], queries: [], tables: [], streams: [], config: [], endpoints: [], moves: [] };
-  return { about: "", ...lists, migrations: null, steps: [], expectedDifferences: [], ...declaration };
+  const options = { about: "", propagateIdempotencyKeys: false };
+  return { ...options, ...lists, migrations: null, steps: [], expectedDifferences: [], ...declaration };
 }

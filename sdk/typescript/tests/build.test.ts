@@ -169,6 +169,7 @@ test("declarations become the manifest", () => {
   const files = build(
     "const run = () => {};",
     `endpoints: ["pay"],
+     propagateIdempotencyKeys: true,
      config: [config("limits", s.json(), { "a b": ["\\x7f\\n"], max: 2n ** 63n - 1n })],
      commands: [
        command("c", { version: 3, payload: s.enum(["x", null]), reply: s.boolean(), run }),
@@ -184,6 +185,7 @@ test("declarations become the manifest", () => {
     version = 3
     module = "a.wasm"
     endpoints = ["pay"]
+    propagate_idempotency_keys = true
     config = { limits = { "a b" = ["\u007f\n"], max = 9223372036854775807 } }
     [[commands]]
     name = "c"

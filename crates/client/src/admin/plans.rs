@@ -60,6 +60,7 @@ impl Admin {
             endpoints: declared.endpoints.remove(&manifest.version).unwrap_or_default(),
             manifest,
         });
+        manifest.propagate_idempotency_keys = declared.propagate_idempotency_keys.contains(&manifest.version);
         manifest.steps = declared.steps.remove(&manifest.version).unwrap_or_default();
         let mut chains = declared.chains.remove(&manifest.version).unwrap_or_default();
         let schemas = declared.row_schemas.remove(&manifest.version).unwrap_or_default();

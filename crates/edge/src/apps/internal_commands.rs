@@ -15,8 +15,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// List an application's internal commands
 ///
 /// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
-/// Manifests in responses omit the fields `internal`, `endpoints`, `steps`, `migrations`, `baseline`, `chain` and a table's
-/// `schema`, because released clients would reject them. This response includes all of them.
+/// Manifests in responses omit the fields `internal`, `endpoints`, `propagate_idempotency_keys`, `steps`, `migrations`,
+/// `baseline`, `chain` and a table's `schema`, because released clients would reject them. This response includes all of them.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -51,6 +51,9 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
             response.migrations.insert(version.0, migrations.collect());
             let baseline = (*baseline != Baseline::default()).then(|| (version.0, history::show_baseline(baseline)));
             response.baselines.extend(baseline);
+        }
+        if contract.propagates_keys {
+            response.propagate_idempotency_keys.insert(version.0);
         }
         if !contract.endpoints.is_empty() {
             response.endpoints.insert(version.0, contract.endpoints.clone());

@@ -61,10 +61,11 @@ pub(super) async fn list(api: &Api, application: String, parameters: CallsParame
 
 fn show(api: &Api, key: String, call: StoredCall) -> CallRecord {
     let (mut record, request) = (CallRecord::default(), call.request());
+    let id = call.idempotency_key();
     record.failure = call.failure.map(|stored| {
         let context = request.as_ref().map_or(&b"null"[..], |request| &request.context);
         let mut failure = CallFailure::default();
-        failure.result = value_of(&stored.result.payload(&key, call.id, context));
+        failure.result = value_of(&stored.result.payload(&key, id, context));
         (failure.code, failure.message, failure.failed_at_ms) = (stored.code, stored.message, stored.time.0);
         failure
     });
@@ -75,7 +76,7 @@ fn show(api: &Api, key: String, call: StoredCall) -> CallRecord {
     if let Some(request) = request {
         (record.method, record.path) = (request.method.to_owned(), request.path);
     }
-    (record.key, record.id, record.endpoint) = (key, call.id.to_string(), call.route.endpoint);
+    (record.key, record.id, record.endpoint) = (key, id.to_string(), call.route.endpoint);
     (record.requested_at_ms, record.deadline_ms) = (call.requested.0, call.deadline.0);
     record.request = value_of(&call.document);
     record

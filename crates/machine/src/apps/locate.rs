@@ -81,6 +81,7 @@ fn locate_in_contract(catalog: &Catalog, manifest: &Manifest, contract: &Contrac
         Some(Feature::Moves) => Some("/moves".to_owned()),
         Some(Feature::ChainedConversions) => Some(manifest.table_pointer(contract.chains.keys().next()?) + "/chain"),
         Some(Feature::Calls) => Some("/endpoints".to_owned()),
+        Some(Feature::DerivedCallKeys) => Some("/propagate_idempotency_keys".to_owned()),
         Some(Feature::InternalCommands) => Some(manifest.command_pointer(contract.internal.first()?) + "/internal"),
         Some(_) => Some("/config".to_owned()),
         None => indexes.nth(unsupported_wildcard(catalog, &manifest.application, &contract.indexes)?),

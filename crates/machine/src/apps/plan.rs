@@ -85,6 +85,7 @@ pub(crate) fn plan_with_safeguards(
     if let Decision::Planned(id) = decision {
         if let Some(contract) = safeguards.contract.take() {
             store_contract(catalog, &name, version, *contract);
+            catalog.assign_incarnations(index);
         }
         let safeguard_state = SafeguardState {
             safeguards,

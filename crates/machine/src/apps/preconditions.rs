@@ -420,6 +420,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
             Feature::ChainedConversions => "the manifest declares a chain of conversions",
             Feature::RowSchemas => "the manifest declares row schemas",
             Feature::Calls => "the manifest declares endpoints",
+            Feature::DerivedCallKeys => "the manifest sets propagate_idempotency_keys",
             Feature::InternalCommands => "the manifest declares internal commands",
             _ => "the manifest declares a configuration",
         };

@@ -121,6 +121,7 @@ impl Machine {
         if left == 0 || self.delete_timers(name, left, world)? == left {
             return Ok(Decision::Done { index });
         }
+        self.forget_latest_timer(name, world)?;
         self.forget_application(name);
         Ok(Decision::Done { index })
     }
@@ -178,6 +179,7 @@ impl Machine {
         catalog.discards.remove(name);
         catalog.feeds.remove(name);
         catalog.key_pauses.remove(name);
+        catalog.incarnations.remove(name);
         // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
     }

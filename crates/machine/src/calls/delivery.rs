@@ -1,5 +1,6 @@
 //! Delivers the results of calls to their applications.
 
+use super::model::Trigger;
 use super::{CallFailure, CallResult, Route, Step, StoredCall, Update, load};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
@@ -164,9 +165,11 @@ impl Machine {
             application,
             command,
             version: *version,
-            payload: &result.payload(key, call.id, &context),
+            payload: &result.payload(key, call.idempotency_key(), &context),
         };
-        let outcome = self.run_carried(Carrier::Call, &call.document, (index, position), &request, world)?;
+        let outcome = self.triggered_by(Trigger::Result(call.idempotency_key()), |machine| {
+            machine.run_carried(Carrier::Call, &call.document, (index, position), &request, world)
+        })?;
         let outcome = outcome.into_stored(&self.catalog);
         let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);

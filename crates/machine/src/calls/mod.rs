@@ -50,6 +50,15 @@ impl Machine {
         Ok(replace_row(&mut self.position.digest, world.txn, CALL_TABLE, key, row)?)
     }
 
+    /// Deletes the record of an application's latest timer that has requested a call.
+    pub(crate) fn forget_latest_timer(&mut self, application: &str, world: &mut World<'_>) -> Result<(), Stop> {
+        let key = rows::latest_timer_key(application);
+        if world.txn.get(CALL_TABLE, &key)?.is_some() {
+            self.replace_call_row(&key, None, world)?;
+        }
+        Ok(())
+    }
+
     /// Deletes up to `count` calls of an application, without running their `then` commands. Returns the
     /// number deleted.
     pub(crate) fn delete_calls(

@@ -1,5 +1,5 @@
-//! Transfers calls to another cluster in a takeover. They retain their ids, so an endpoint recognizes a request that both
-//! clusters have sent.
+//! Transfers calls to another cluster in a takeover. They retain their idempotency keys, so an endpoint recognizes a request
+//! that both clusters have sent.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,12 +7,12 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::model::rows::{BY_KEY, CALL_TABLE, key_of, split_name};
-use super::{Control, StoredCall, load};
+use super::{CallId, Control, StoredCall, load};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
 use crate::tables::model::indexes::bounds::prefix_range;
-use crate::{Index, StateError, StateRead, Stop};
+use crate::{Feature, Index, StateError, StateRead, Stop};
 
 /// The key prefix of these rows in the client state. It sorts between the access control state and the Kafka state.
 pub(crate) const CLIENT_STATE_PREFIX: [u8; 2] = [4, 1];
@@ -49,11 +49,8 @@ pub(crate) fn export(
     let mut is_full = Ok(false);
     for range in ranges_without(copied, start) {
         state.scan(CALL_TABLE, &range.start, Some(&range.end), false, &mut |key, row| {
-            is_full = decode::<StoredCall>(key, &row.document).map(|mut call| {
-                // Epochs belong to one cluster.
-                call.unsent_in = call.is_unsent(control).then_some(0);
-                !add(key_of(CALL, &key[1..]), call.to_bytes())
-            });
+            is_full = decode::<StoredCall>(key, &row.document)
+                .map(|call| !add(key_of(CALL, &key[1..]), call.for_other_cluster(control).to_bytes()));
             matches!(is_full, Ok(false))
         })?;
         if !matches!(is_full, Ok(false)) {
@@ -145,6 +142,11 @@ impl Machine {
                 call.unsent_in = call.unsent_in.map(|_| self.catalog.cluster.calls.epoch);
                 // This cluster may run another version, so deliver a failed result again, as after a version switch.
                 call.failure.iter_mut().for_each(|failure| failure.switch = Index(0));
+                // Two calls can have the same idempotency key, but not the same id.
+                if self.catalog.has(Feature::DerivedCallKeys) {
+                    call.derived_key = Some(call.idempotency_key());
+                    call.id = CallId::new(self.catalog.id_seed(), self.applied().next(), self.calls.next_sequence);
+                }
                 let before = load(&*world.txn, &call.route.application, key)?;
                 self.replace_call(key, before.as_ref(), Some(call), world)?;
             }

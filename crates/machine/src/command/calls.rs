@@ -1,12 +1,12 @@
 //! Calls to other systems within a command. They are requested, read and cancelled as rows of a virtual table.
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_128;
 
 use crate::calls::model::request::Request;
 use crate::calls::model::rows::{self, CALL_TABLE, STATE_KEY};
 use crate::calls::model::{CALLS, CallId, Route, State, StoredCall};
 use crate::command::buffer::RowBuffer;
+use crate::command::call_keys::CallKeys;
 use crate::log::codec::Codec;
 use crate::outcome::failure::Oversize;
 use crate::state::system::decode;
@@ -14,11 +14,13 @@ use crate::{Failure, FailureCode, Feature, Misuse, Row, TimeMs, limits};
 
 /// The calls that a command has changed.
 #[derive(Default)]
-pub(crate) struct Calls {
+pub(crate) struct Calls<'a> {
     has_changed: bool,
+    /// `None` unless the writer is a command.
+    pub(super) keys: Option<CallKeys<'a>>,
 }
 
-impl Calls {
+impl Calls<'_> {
     /// Returns whether the command has requested or cancelled a call.
     pub(crate) fn has_changed(&self) -> bool {
         self.has_changed
@@ -36,7 +38,7 @@ impl Calls {
         buffer.charge(key.len() + document.map_or(0, <[u8]>::len))?;
         let mut state: State = call_row(buffer, STATE_KEY)?.unwrap_or_default();
         let before = call_row(buffer, &rows::key_of(buffer.application(), key))?;
-        let after = document.map(|document| new_call(buffer, document, state.next_sequence));
+        let after = document.map(|document| new_call(buffer, self.keys.as_mut(), document, state.next_sequence));
         let writes = rows::changes(&mut state, key, before.as_ref(), after.transpose()?);
         let counts = state.of(buffer.application());
         let is_full = counts.pending + counts.failed > limits::CALLS_MAX || counts.bytes > limits::CALLS_BYTES_MAX;
@@ -81,17 +83,20 @@ fn call_row<T: Codec>(buffer: &RowBuffer<'_>, key: &[u8]) -> Result<Option<T>, M
     Ok(row.map(|row| decode(key, &row.document)).transpose()?)
 }
 
-fn new_call(buffer: &RowBuffer<'_>, document: &[u8], sequence: u64) -> Result<StoredCall, Misuse> {
+fn new_call(
+    buffer: &mut RowBuffer<'_>,
+    keys: Option<&mut CallKeys<'_>>,
+    document: &[u8],
+    sequence: u64,
+) -> Result<StoredCall, Misuse> {
     if document.len() > limits::DOCUMENT_BYTES_MAX {
         let bytes = document.len() as u64;
         return Err(Misuse::Failed(Oversize::Document { bytes }.failure()));
     }
     let request = Request::parse(document).map_err(invalid)?;
     let catalog = buffer.tables.catalog;
-    // The sequence number is unique within a history, and the seed differs between histories and clusters.
-    let id = [catalog.id_seed(), buffer.index.0, sequence].map(u64::to_le_bytes);
     Ok(StoredCall {
-        id: CallId(xxh3_128(id.as_flattened())),
+        id: CallId::new(catalog.id_seed(), buffer.index, sequence),
         sequence,
         route: route_of(buffer, &request).map_err(invalid)?,
         requested: buffer.time,
@@ -99,6 +104,7 @@ fn new_call(buffer: &RowBuffer<'_>, document: &[u8], sequence: u64) -> Result<St
         unsent_in: request.at_most_once.then_some(catalog.cluster.calls.epoch),
         document: Bytes::copy_from_slice(document),
         failure: None,
+        derived_key: keys.map(|keys| keys.next(buffer, &request)).transpose()?.flatten(),
     })
 }
 

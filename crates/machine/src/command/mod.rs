@@ -3,6 +3,7 @@
 //! `xtask/folders.toml` orders the modules, so that no two of them call each other in both directions.
 
 pub(crate) mod buffer;
+mod call_keys;
 mod calls;
 mod carried;
 mod checks;

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
+use super::call_keys::CallKeys;
 use super::internal::{Origin, was_internal};
+use crate::calls::model::Trigger;
 use crate::command::context::{CommandContext, Entropy};
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
@@ -312,7 +314,16 @@ impl Machine {
         let mut path = WritePath::new(origin, tables, state, converter, self.position.time);
         path.buffer.hide_expired_at(self.expired_until());
         path.buffer.caller = request.caller.as_deref();
+        path.calls.keys = Some(CallKeys::new(request, self.trigger.clone()));
         path
+    }
+
+    /// Records the cause of the command that `run` runs.
+    pub(crate) fn triggered_by<T>(&mut self, trigger: Trigger, run: impl FnOnce(&mut Machine) -> T) -> T {
+        self.trigger = trigger;
+        let result = run(self);
+        self.trigger = Trigger::Request;
+        result
     }
 
     /// Appends an event to a stream, and includes it in the digest.

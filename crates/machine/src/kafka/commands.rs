@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
+use super::{ApplyContext, Code, KafkaError, OperationError, Record, Sequenced, replies_of};
+use crate::calls::model::Trigger;
 use crate::command::fuel_budget::Proposer;
 use crate::command::run::required_upcasts;
 use crate::command::tables::Tables;
 use crate::tables::model::json::quoted;
-use crate::{Caller, EVENT_VERSION_FIRST, Failure, Offset, Outcome, Reply, RequestView};
+use crate::{Caller, EVENT_VERSION_FIRST, Failure, Machine, Offset, Outcome, Reply, RequestView};
 
 impl Record {
     fn header(&self, name: &str) -> Option<&[u8]> {
@@ -59,14 +60,16 @@ fn invalid(reason: &str) -> KafkaError {
 }
 
 impl ApplyContext<'_, '_> {
-    /// Runs the records until the application has used its budget. `is_started` means that earlier ones of their batch have run.
+    /// Runs the records until the application has used its budget. `earlier` records of their batch have already run.
     pub(super) fn run_commands(
         &mut self,
         caller: Option<&Caller>,
         application: &str,
         records: &[Record],
-        is_started: bool,
+        earlier: u32,
+        batch: Option<Sequenced>,
     ) -> Result<Offset, OperationError> {
+        let (is_started, first) = (earlier > 0, batch.map(|batch| batch.after(earlier)));
         let requests = self.commands_in(caller, application, records, is_started)?;
         let (index, stream) = (self.index, replies_of(application));
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
@@ -79,9 +82,15 @@ impl ApplyContext<'_, '_> {
                 break;
             }
             let position = self.machine.commands_run.len();
+            let trigger = first.map_or(Trigger::Request, |first| Trigger::Record {
+                producer: first.producer,
+                epoch: first.epoch,
+                sequence: first.after(done as u32).first,
+            });
+            let run = |machine: &mut Machine| machine.run(index, position, &request, self.world);
             let outcome = match is_started.then(|| self.machine.denied(&request)).flatten() {
                 Some(denied) => denied,
-                None => (self.machine.run(index, position, &request, self.world)).map_err(OperationError::Stop)?,
+                None => self.machine.triggered_by(trigger, run).map_err(OperationError::Stop)?,
             };
             let reply = Reply { index, outcome };
             reply.encode_for_digest(&self.machine.catalog, &mut self.machine.trail);

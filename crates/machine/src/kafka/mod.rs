@@ -20,6 +20,7 @@ mod permissions;
 mod produce;
 mod producer_index;
 mod producers;
+mod promotion;
 mod rows;
 #[cfg(test)]
 pub(crate) mod samples;

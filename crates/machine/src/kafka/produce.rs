@@ -65,7 +65,7 @@ impl ApplyContext<'_, '_> {
                 (Source::Commands { application }, ProducePayload::Records { records }) => {
                     let rest = done.checked_sub(omitted).and_then(|done| records.get(done as usize..));
                     let rest = rest.ok_or(Code::OUT_OF_ORDER_SEQUENCE_NUMBER)?;
-                    entry.run_commands(caller, application, rest, done > 0)
+                    entry.run_commands(caller, application, rest, done, sequenced)
                 }
                 (Source::Plain(topic), ProducePayload::Records { records }) if topic.is_compacted() => {
                     entry.append_records(topic, &stream, records, role)

@@ -2,6 +2,7 @@
 //! out-of-order batch is rejected.
 
 use super::cleaning::Expiry;
+use super::promotion;
 use super::rows::{Kind, Page, read, scan};
 use super::{
     ApplyContext, Code, KafkaError, OperationError, PartitionProducer, ProducerEpoch, Sequenced, Source, name_of,
@@ -45,6 +46,14 @@ record!(Appended {
     base,
     topic
 });
+
+impl Sequenced {
+    /// Returns the position of the record that follows the first `count` records of the batch.
+    pub(super) fn after(self, count: u32) -> Sequenced {
+        let first = self.first.wrapping_add(count) & SEQUENCE_MASK;
+        Sequenced { first, ..self }
+    }
+}
 
 impl Appended {
     /// Returns whether this is the part of `batch` that has run before the rest was deferred.
@@ -198,7 +207,7 @@ impl ApplyContext<'_, '_> {
             self.put(&key, &batches)?;
             return Ok(base);
         }
-        appended.require_after(batches.last(), is_whole)?;
+        self.require_sequence(id, known.as_ref(), batches.last(), &appended)?;
         let base = append(self, 0)?;
         (appended.base, appended.count) = (base, count - self.commands_left);
         self.remember_batch(&key, batches, appended)?;
@@ -209,6 +218,27 @@ impl ApplyContext<'_, '_> {
         }
         self.record_use(id, caller, is_whole)?;
         Ok(base)
+    }
+
+    /// Checks that a batch continues its producer's sequence. A gap that a promotion has caused fences the producer.
+    fn require_sequence(
+        &self,
+        id: u64,
+        known: Option<&Producer>,
+        last: Option<&Appended>,
+        batch: &Appended,
+    ) -> Result<(), KafkaError> {
+        let catalog = &self.machine.catalog;
+        let checked = batch.require_after(last, known.is_some_and(|known| known.has_full_history));
+        let has_lost_batches = match known {
+            Some(known) => checked.is_err() && catalog.was_promoted_since(known.used),
+            None => batch.first > 0 && catalog.has_lost_producer(id, i64::MAX as u64),
+        };
+        if has_lost_batches {
+            Err(promotion::fenced())
+        } else {
+            checked
+        }
     }
 
     fn remember_batch(&mut self, key: &[u8], mut batches: Vec<Appended>, new: Appended) -> Result<(), StateError> {

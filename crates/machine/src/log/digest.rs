@@ -121,6 +121,20 @@ impl StateDigest {
     }
 }
 
+/// Returns the first 128 bits of the SHA-256 of `parts`, each of which is preceded by its length.
+pub(crate) fn sha256_of_parts(parts: &[&[u8]]) -> u128 {
+    use sha2::Digest as _;
+    let mut hasher = sha2::Sha256::new();
+    for part in parts {
+        hasher.update((part.len() as u64).to_le_bytes());
+        hasher.update(part);
+    }
+    hasher
+        .finalize()
+        .first_chunk()
+        .map_or(0, |bytes| u128::from_be_bytes(*bytes))
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

@@ -6,9 +6,8 @@ mod purges;
 mod store;
 mod transfer;
 
-use sha2::{Digest as _, Sha256};
-
 use self::model::{Record, held_bytes, load_record, numbers_of};
+use crate::log::digest::sha256_of_parts;
 use crate::outcome::owner::Owner;
 use crate::tables::model::json;
 use crate::{
@@ -199,18 +198,18 @@ fn id_of(request: &RequestView<'_>) -> u128 {
 /// Returns the id under which a principal's key is stored.
 #[must_use]
 pub fn key_id(caller: Option<&Caller>, key: &str) -> u128 {
-    hash(&[caller.map_or("", |caller| &caller.name).as_bytes(), key.as_bytes()])
+    sha256_of_parts(&[caller.map_or("", |caller| &caller.name).as_bytes(), key.as_bytes()])
 }
 
 /// Returns the hash under which the size of a principal's keys is counted.
 #[must_use]
 pub fn key_holder(caller: Option<&Caller>) -> u64 {
-    hash(&[caller.map_or("", |caller| &caller.name).as_bytes()]) as u64
+    sha256_of_parts(&[caller.map_or("", |caller| &caller.name).as_bytes()]) as u64
 }
 
 fn fingerprint(request: &RequestView<'_>) -> u128 {
     let payload = without_upload_nonce(request);
-    hash(&[
+    sha256_of_parts(&[
         request.application.as_bytes(),
         request.command.as_bytes(),
         &request.version.to_le_bytes(),
@@ -229,16 +228,4 @@ fn without_upload_nonce(request: &RequestView<'_>) -> Option<String> {
         serde_json::from_slice(json::value(json::find(request.payload, "/writes/0/value/upload")?)).ok()?;
     let content = name.get(..name.rfind('.').map_or(0, |dot| dot + 1) + 2 * UPLOAD_CONTENT_BYTES)?;
     Some(std::str::from_utf8(request.payload).ok()?.replace(name, content))
-}
-
-fn hash(parts: &[&[u8]]) -> u128 {
-    let mut hasher = Sha256::new();
-    for part in parts {
-        hasher.update((part.len() as u64).to_le_bytes());
-        hasher.update(part);
-    }
-    hasher
-        .finalize()
-        .first_chunk()
-        .map_or(0, |bytes| u128::from_be_bytes(*bytes))
 }

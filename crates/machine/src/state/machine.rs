@@ -101,6 +101,8 @@ pub struct Machine {
     pub(crate) timer_due: Option<TimeMs>,
     /// The layout of the value that the running command's timer or call carries. `None` between commands.
     pub(crate) carried: Option<(Carrier, Stamp)>,
+    /// The cause of the running command. It has its default value between commands.
+    pub(crate) trigger: crate::calls::model::Trigger,
     /// The commands that the last control entry ran for timers, calls or Kafka clients.
     pub(crate) commands_run: Vec<(Request, Outcome)>,
     /// The end of the current hour of log time, and the tables whose write in this hour the catalog has already

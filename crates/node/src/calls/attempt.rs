@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use environment::channel::{Notify, mpsc, oneshot};
 use environment::{Environment, Instant, timeout};
-use machine::calls::{CallRef, CallResult, GaveUp, Request, Step, Update};
+use machine::calls::{CallId, CallRef, CallResult, GaveUp, Request, Step, Update};
 use parking_lot::Mutex;
 use tracing::debug;
 
@@ -28,6 +28,7 @@ const TIMED_OUT: &str = "the request timed out";
 /// A call that is due.
 pub(super) struct Job {
     pub call: CallRef,
+    pub idempotency_key: CallId,
     pub request: Request,
     pub endpoint: Arc<Endpoint>,
     /// The endpoint's timeout, or the time until the call's deadline if that is shorter.
@@ -108,7 +109,7 @@ impl Sender {
             }
             Err(Retry(error, delay)) => {
                 let (application, endpoint) = (call.application, job.request.endpoint);
-                debug!(application, endpoint, %id, error, "an attempt of a call failed");
+                debug!(application, endpoint, id = %job.idempotency_key, error, "an attempt of a call failed");
                 self.calls.failed_attempts.increment();
                 let (now, random) = (self.environment.clock.now(), self.environment.chance.next_u64());
                 self.calls.schedule.lock().back_off(id, error, now, now + delay, random);
@@ -163,7 +164,7 @@ impl Sender {
 
     async fn exchange_on(&self, mut connection: Connection, job: &Job) -> Result<Received, Error> {
         self.calls.schedule.lock().count_request(job.call.id);
-        let received = connection.exchange(job.call.id, &job.request).await?;
+        let received = connection.exchange(job.idempotency_key, &job.request).await?;
         if !received.response.is_truncated && !job.request.at_most_once {
             let (endpoint, now) = (job.request.endpoint.clone(), self.environment.clock.now());
             self.idle.lock().entry(endpoint).or_default().push((now, connection));

@@ -88,8 +88,8 @@ impl Connection {
     }
 
     /// Sends a request, and reads its response.
-    pub async fn exchange(&mut self, id: CallId, request: &Request) -> Result<Received, Error> {
-        let (outgoing, sender) = (build(&self.endpoint, id, request)?, &mut self.sender);
+    pub async fn exchange(&mut self, key: CallId, request: &Request) -> Result<Received, Error> {
+        let (outgoing, sender) = (build(&self.endpoint, key, request)?, &mut self.sender);
         let exchange = pin!(async {
             sender.ready().await?;
             receive(sender.send_request(outgoing).await?, request).await
@@ -103,7 +103,7 @@ impl Connection {
 }
 
 /// Builds a request. The node's headers replace the operator's, which replace the application's.
-fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Request<Full<Bytes>>, hyper::http::Error> {
+fn build(endpoint: &Endpoint, key: CallId, call: &Request) -> Result<hyper::Request<Full<Bytes>>, hyper::http::Error> {
     let builder = hyper::Request::builder().method(call.method);
     let mut request = builder
         .uri(endpoint.target(&call.path))
@@ -126,7 +126,7 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
         headers.insert(HeaderName::try_from(name)?, value);
     }
     headers.insert(header::HOST, host);
-    headers.insert("idempotency-key", HeaderValue::try_from(id.to_string())?);
+    headers.insert("idempotency-key", HeaderValue::try_from(key.to_string())?);
     if !call.body.is_empty() || matches!(call.method, "POST" | "PUT" | "PATCH") {
         headers.insert(header::CONTENT_LENGTH, call.body.len().into());
     }

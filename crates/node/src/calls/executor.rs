@@ -268,6 +268,7 @@ impl Executor {
         } else {
             return Some(Job {
                 call: call.clone(),
+                idempotency_key: stored.idempotency_key(),
                 request,
                 timeout: endpoint.timeout.min(left),
                 endpoint,

@@ -128,6 +128,7 @@ function manifest(app: Description, files: Map<string, string>, warn?: Warn): st
     about: app.about || undefined,
     module: `${app.name}.wasm`,
     endpoints: unless(app.endpoints.length === 0, app.endpoints),
+    propagate_idempotency_keys: unless(!app.propagateIdempotencyKeys, true),
     config: unless(app.config.length === 0, Object.fromEntries(app.config.map(({ name, value }) => [name, value]))),
     commands: new Sections(byName(app.commands).map(([name, versions]) => commandSection(name, versions, files))),
     queries: new Sections(app.queries.map(({ name }) => ({ name }))),

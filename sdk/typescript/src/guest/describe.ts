@@ -32,6 +32,7 @@ export interface Description {
   streams: { name: string; schema: JsonSchema; eventVersion?: number; downcasts?: Cast[] }[];
   config: { name: string; value: unknown }[];
   endpoints: string[];
+  propagateIdempotencyKeys: boolean;
   /** `null` if the application does not use a history. */
   migrations: MigrationDescription[] | null;
   moves: Move[];

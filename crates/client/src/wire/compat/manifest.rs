@@ -91,6 +91,7 @@ impl From<Manifest> for AppManifest {
             baseline: None,
             config: manifest.config,
             endpoints: BTreeSet::new(),
+            propagate_idempotency_keys: false,
         }
     }
 }

@@ -85,6 +85,7 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
         history,
         internal: manifest.internal_commands(),
         endpoints: manifest.endpoints.clone(),
+        propagates_keys: manifest.propagate_idempotency_keys,
         chains,
         row_schemas: manifest.tables.iter().filter_map(row_schema_of).collect(),
         config: if manifest.config.is_empty() {

@@ -14,7 +14,7 @@ const TRAP: Act = |_| {
     Err(Misuse::Failed(Cause::Trapped { reason }.into()))
 };
 
-fn calling() -> Safeguards {
+pub(super) fn calling() -> Safeguards {
     let contract = Contract {
         internal: ["done".to_owned()].into(),
         endpoints: ["bank".to_owned()].into(),
@@ -26,7 +26,7 @@ fn calling() -> Safeguards {
     }
 }
 
-fn add_done(manifest: &mut Manifest) {
+pub(super) fn add_done(manifest: &mut Manifest) {
     let (name, versions) = ("done".to_owned(), vec![1, 2]);
     manifest.commands.push(CommandSpec { name, versions });
 }
@@ -77,7 +77,7 @@ impl Run {
             .collect()
     }
 
-    fn resolve_call(&mut self, action: calls::Action, key: &str) -> &'static str {
+    pub(super) fn resolve_call(&mut self, action: calls::Action, key: &str) -> &'static str {
         let (application, keys) = ("notes".to_owned(), vec![key.to_owned(); 2]);
         let request = calls::Resolve {
             application,

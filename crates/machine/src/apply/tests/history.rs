@@ -46,6 +46,27 @@ impl Run {
         run
     }
 
+    /// Returns the cluster that results if node 2 is promoted with this node's state.
+    pub(super) fn promoted(&mut self) -> Run {
+        let mut run = self.fork();
+        let (voters, held) = (BTreeSet::from([NodeId(2)]), run.machine.applied());
+        let recovery = Recover {
+            survivor: NodeId(2),
+            dead: [NodeId(1)].into(),
+            held,
+            committed: held,
+            reason: String::new(),
+        };
+        run.control(Body::PromoteStandbys(crate::standby::Promotion {
+            recovery: recovery.with_nonce(1),
+            held_term: Term(1),
+            era: crate::standby::Era::default().next(),
+            counted: voters.clone(),
+            voters,
+        }));
+        run
+    }
+
     pub(super) fn restored(&mut self, random: u64) -> Run {
         let mut run = self.fork();
         let row = run.rows.get(SYSTEM_TABLE, CATALOG_KEY).unwrap().unwrap();
@@ -55,7 +76,7 @@ impl Run {
         run
     }
 
-    fn opened(&mut self) -> SessionId {
+    pub(super) fn opened(&mut self) -> SessionId {
         let Decision::SessionOpened { session, index } = self.control(Body::OpenSession) else {
             panic!("no session was opened");
         };

@@ -86,7 +86,7 @@ impl Run {
 }
 
 /// Builds a produce operation with two records for `t`.
-fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
+pub(super) fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
     let (sequenced, load) = (
         Some(Sequenced { producer, epoch, first }),
         ProducePayload::Batch {

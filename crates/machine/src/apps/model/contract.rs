@@ -37,6 +37,8 @@ pub struct Contract {
     pub internal: BTreeSet<String>,
     /// The names of the endpoints that the version may call.
     pub endpoints: BTreeSet<String>,
+    /// Whether the idempotency keys of a command's calls derive from the command's own.
+    pub propagates_keys: bool,
     /// The earlier shapes of each table that has a chain of conversions, oldest first.
     pub chains: BTreeMap<String, Vec<Shape>>,
     /// The schemas of rows, by table.
@@ -113,6 +115,7 @@ impl Contract {
         // The first match is returned, so the highest level comes first.
         let needs = [
             (!self.history.is_empty(), Feature::MigrationHistory),
+            (self.propagates_keys, Feature::DerivedCallKeys),
             (!self.steps.is_empty(), Feature::Steps),
             (!self.chains.is_empty(), Feature::ChainedConversions),
             (!self.row_schemas.is_empty(), Feature::RowSchemas),

@@ -29,7 +29,7 @@ pub struct Safeguards {
     ///
     /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
     /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints), 17 (chains), 19 (row schemas),
-    /// 21 (steps) and 22 (history).
+    /// 21 (steps), 22 (history) and 23 (propagation of idempotency keys).
     pub contract: Option<Box<Contract>>,
     /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
     /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
@@ -114,6 +114,7 @@ impl Codec for Safeguards {
             (20, skip_scan.then(Vec::new)),
             (21, unless_default(&parts.steps)),
             (22, unless_default(&parts.history)),
+            (23, parts.propagates_keys.then(Vec::new)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -153,6 +154,7 @@ impl Codec for Safeguards {
                 20 => safeguards.skip_scan = true,
                 21 => safeguards.contract.get_or_insert_default().steps = Codec::decode(reader)?,
                 22 => safeguards.contract.get_or_insert_default().history = Codec::decode(reader)?,
+                23 => safeguards.contract.get_or_insert_default().propagates_keys = true,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -358,6 +360,7 @@ mod tests {
                                 .map(|_| ("accounts".into(), vec![crate::Shape(1)]))
                                 .into_iter()
                                 .collect(),
+                            propagates_keys: refusals_max.is_some(),
                             endpoints: refusals_max.map(|_| "payments".into()).into_iter().collect(),
                             config: refusals_max.map_or_else(String::new, |most| format!("{{\"most\":{most}}}")),
                             moves: refusals_max

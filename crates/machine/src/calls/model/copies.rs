@@ -18,8 +18,8 @@ pub(crate) fn key_for(stored: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn portable(control: &Control, key: &[u8], stored: &Bytes) -> Result<Bytes, StateError> {
-    let mut call: StoredCall = decode(key, stored)?;
-    (call.sequence, call.unsent_in) = (0, call.is_unsent(control).then_some(0));
+    let mut call = decode::<StoredCall>(key, stored)?.for_other_cluster(control);
+    call.sequence = 0;
     call.failure.iter_mut().for_each(|failure| failure.switch = Index(0));
     Ok(call.to_bytes().into())
 }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
 
 use self::result::CallResult;
 use crate::log::codec::{Codec, Error, Reader};
@@ -20,10 +21,19 @@ use crate::{Index, TimeMs, record};
 /// The table name under which an application accesses its calls. It is not a valid name for an ordinary table.
 pub const CALLS: &str = "/calls";
 
-/// The identity of one call, which is sent as its `Idempotency-Key`. An application can use a key again, but an id
-/// never repeats.
+/// The identity of one call, or the value of its `Idempotency-Key`. An application can use a key again, but an id never
+/// repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u128);
+
+impl CallId {
+    /// Returns the id of the call that an entry stores at the queue position `sequence`. The position is unique within a
+    /// history, and the seed differs between histories and clusters.
+    pub(crate) fn new(seed: u64, index: Index, sequence: u64) -> CallId {
+        let parts = [seed, index.0, sequence].map(u64::to_le_bytes);
+        CallId(xxh3_128(parts.as_flattened()))
+    }
+}
 
 impl fmt::Display for CallId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -50,6 +60,26 @@ pub struct CallRef {
 }
 
 record!(CallRef { application, key, id });
+
+/// The cause of the running command, as far as its request does not show it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) enum Trigger {
+    /// A client's request, or a record from a Kafka producer that is not idempotent.
+    #[default]
+    Request,
+    Timer {
+        due: TimeMs,
+        key: Bytes,
+    },
+    /// The result of the call with this `Idempotency-Key`.
+    Result(CallId),
+    /// A record from an idempotent Kafka producer.
+    Record {
+        producer: u64,
+        epoch: u16,
+        sequence: u32,
+    },
+}
 
 /// The origin and destination of a call, and the destination of its result.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,20 +113,56 @@ pub struct StoredCall {
     pub document: Bytes,
     /// `None` while the call is pending.
     pub failure: Option<CallFailure>,
+    /// The `Idempotency-Key`, unless that is `id`. It is encoded only if it is set, so never below level 5.
+    pub derived_key: Option<CallId>,
 }
 
-record!(StoredCall {
-    id,
-    sequence,
-    route,
-    requested,
-    deadline,
-    unsent_in,
-    document,
-    failure
-});
+impl Codec for StoredCall {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.id.encode(out);
+        self.sequence.encode(out);
+        self.route.encode(out);
+        self.requested.encode(out);
+        self.deadline.encode(out);
+        self.unsent_in.encode(out);
+        self.document.encode(out);
+        self.failure.encode(out);
+        self.derived_key.iter().for_each(|key| key.encode(out));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(StoredCall {
+            id: Codec::decode(reader)?,
+            sequence: Codec::decode(reader)?,
+            route: Codec::decode(reader)?,
+            requested: Codec::decode(reader)?,
+            deadline: Codec::decode(reader)?,
+            unsent_in: Codec::decode(reader)?,
+            document: Codec::decode(reader)?,
+            failure: Codec::decode(reader)?,
+            derived_key: (reader.left() > 0).then(|| Codec::decode(reader)).transpose()?,
+        })
+    }
+}
 
 impl StoredCall {
+    /// Returns the `Idempotency-Key` of the call's requests. Applications and operators know the call by this value.
+    #[must_use]
+    pub fn idempotency_key(&self) -> CallId {
+        self.derived_key.unwrap_or(self.id)
+    }
+
+    /// Returns the call as it is sent to another cluster, whose level may be lower. Its id is its `Idempotency-Key`.
+    pub(crate) fn for_other_cluster(self, control: &Control) -> StoredCall {
+        StoredCall {
+            id: self.idempotency_key(),
+            derived_key: None,
+            // Epochs belong to one cluster.
+            unsent_in: self.is_unsent(control).then_some(0),
+            ..self
+        }
+    }
+
     /// Returns the request, which was validated when the application made it.
     #[must_use]
     pub fn request(&self) -> Option<request::Request> {

@@ -19,12 +19,18 @@ const QUEUE: u8 = 1;
 pub(crate) const STATE_KEY: &[u8] = &[2];
 /// The prefix of an empty row for each failed call. It is followed by the same bytes as [`BY_KEY`].
 const FAILED: u8 = 3;
+/// The prefix of the due time and key of an application's latest timer that has requested a call. The application follows.
+const LATEST_TIMER: u8 = 4;
 
 /// The maximum number of calls in a [`QueuePage`]. Reading a page delays apply.
 const QUEUE_PAGE_CALLS: usize = 1024;
 
 pub(crate) fn key_of(application: &str, key: &str) -> Vec<u8> {
     prefixed(BY_KEY, application, key.as_bytes())
+}
+
+pub(crate) fn latest_timer_key(application: &str) -> Vec<u8> {
+    [&[LATEST_TIMER], application.as_bytes()].concat()
 }
 
 fn prefixed(prefix: u8, application: &str, key: &[u8]) -> Vec<u8> {

@@ -230,6 +230,8 @@ features! {
     KeyReserve 5 "one principal can use all the space for idempotency keys";
     /// A release without a migration can be deployed while earlier ones are revertible, and during a backfill.
     StackedReleases 5 "an upgrade must be finalized, and so loses its revert, before the next one can begin";
+    /// A call's `Idempotency-Key` derives from the cause of its command, and not from the command's log entry.
+    DerivedCallKeys 5 "a command that runs again after a recovery sends its calls with new idempotency keys";
     /// Learners can be standbys, which take the place of the voters in a switchover or a promotion.
     Standbys 5 "there are no standbys, so the loss of all voters requires an offline recovery or a restore";
     /// The leader maintains a number of voters that are spread over the zones, and prefers some zones for the leader.

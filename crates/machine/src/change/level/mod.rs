@@ -133,6 +133,7 @@ fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithou
     if level == Feature::StackedReleases.level() {
         crate::apps::releases::migrations::record_open(catalog);
     }
+    catalog.assign_incarnations(index);
     let what = ChangeEventKind::LevelRaised {
         level,
         from_index: index.next(),

@@ -39,7 +39,7 @@ pub(crate) struct WritePath<'a> {
     pub(super) expiry: RowExpiry,
     pub(super) group_changes: GroupChanges,
     timers: Timers,
-    calls: Calls,
+    pub(super) calls: Calls<'a>,
     step_changes: StepChanges,
     moves: MoveState,
     steps: StepState,

@@ -191,7 +191,7 @@ impl ApplyContext<'_, '_> {
         raises_epoch: bool,
     ) -> Result<u64, OperationError> {
         use TransactionStatus::{Aborted, Committed, Empty, Open};
-        let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
+        let known = self.initialized(context, by)?;
         let is_repeated = raises_epoch && known.previous == Some(by) && known.principal == name_of(context.caller);
         if is_repeated && !known.is_outdated(&self.machine.catalog) {
             // The response to this request was lost, or the transaction has timed out.
@@ -262,9 +262,18 @@ impl ApplyContext<'_, '_> {
         Ok(())
     }
 
+    /// Returns the state of the transactional id. If a promotion has lost its first use, the producer is fenced.
+    fn initialized(&self, context: Context<'_>, by: ProducerEpoch) -> Result<Transaction, OperationError> {
+        match self.transaction(context.id)? {
+            Some(known) => Ok(known),
+            None if self.machine.catalog.has_lost_producer(by.id, ProducerEpoch::ID_MASK) => Err(outdated().into()),
+            None => Err(Code::INVALID_PRODUCER_ID_MAPPING.into()),
+        }
+    }
+
     /// Returns the state of the transactional id, if `by` is its current producer.
     fn current(&self, context: Context<'_>, by: ProducerEpoch) -> Result<Transaction, OperationError> {
-        let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
+        let known = self.initialized(context, by)?;
         if known.is_outdated(&self.machine.catalog) {
             return Err(outdated().into());
         }

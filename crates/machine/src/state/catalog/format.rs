@@ -131,6 +131,8 @@ const PARTS: &[Part] = &[
     field!(migration_changes),
     field!(cluster.standby),
     field!(cluster.topology),
+    field!(incarnations),
+    contract_field!(propagates_keys),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

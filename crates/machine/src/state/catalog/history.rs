@@ -7,7 +7,7 @@
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::log::ids::{CLUSTER_PREFIXES, INDEX_BITS, SESSION_RANGE};
-use crate::{Catalog, ClusterId, Feature, Index, SessionId};
+use crate::{Catalog, ClusterId, Feature, Index, Recovered, SessionId};
 
 /// The identity of one continuous log. Founding, recovering and restoring a cluster each start a new history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,19 +17,37 @@ impl Catalog {
     /// Returns the current history, or `None` if the cluster's level does not distinguish histories.
     #[must_use]
     pub fn history(&self) -> Option<HistoryId> {
-        if !self.has(Feature::UniqueIds) {
-            return None;
-        }
+        self.has(Feature::UniqueIds)
+            .then(|| self.history_after(&self.cluster.members.recoveries))
+    }
+
+    /// Returns the history that the last of `recoveries` has started.
+    pub(crate) fn history_after(&self, recoveries: &[Recovered]) -> HistoryId {
         // A restore generates a new cluster id and clears the list of recoveries.
         let ClusterId(cluster) = self.cluster.id;
-        let Some(recovery) = self.cluster.members.recoveries.last() else {
-            return Some(HistoryId(cluster));
+        let Some(recovery) = recoveries.last() else {
+            return HistoryId(cluster);
         };
         // The reason ends with a nonce (see `Recover::with_nonce`), unless release 0.2.0 wrote the entry.
         let seed = [recovery.index.0, recovery.request.survivor.0]
             .into_iter()
             .fold(cluster, |seed, part| xxh3_64_with_seed(&part.to_le_bytes(), seed));
-        Some(HistoryId(xxh3_64_with_seed(recovery.request.reason.as_bytes(), seed)))
+        HistoryId(xxh3_64_with_seed(recovery.request.reason.as_bytes(), seed))
+    }
+
+    /// Gives an [incarnation](Catalog::incarnations) to each application that declares an endpoint and has none.
+    pub(crate) fn assign_incarnations(&mut self, index: Index) {
+        if !self.has(Feature::DerivedCallKeys) {
+            return;
+        }
+        let incarnation = xxh3_64_with_seed(&index.0.to_le_bytes(), self.id_seed());
+        for (name, contracts) in self.contracts.iter() {
+            if contracts.values().any(|contract| !contract.endpoints.is_empty())
+                && !self.incarnations.contains_key(name)
+            {
+                self.incarnations.insert(name.clone(), incarnation);
+            }
+        }
     }
 
     /// Returns the value that is mixed into Kafka producer ids and into the random numbers of applications, such as

@@ -122,6 +122,9 @@ pub struct Catalog {
     pub deferred_proposers: u32,
     /// The open change that has a migration, by application.
     pub migration_changes: Section<BTreeMap<String, ChangeId>>,
+    /// A number for each application that has declared an endpoint, from level 5. It changes only with a purge, and differs
+    /// between clusters.
+    pub incarnations: Section<BTreeMap<String, u64>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

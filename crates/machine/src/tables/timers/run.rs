@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::application_of;
 use super::failed::TimerFailure;
+use crate::calls::model::Trigger;
 use crate::command::buffer::has_holds;
 use crate::command::run::command_outcome;
 use crate::command::tables::Tables;
@@ -80,7 +81,13 @@ impl Machine {
         let sees_expired_rows = has_holds(&self.catalog, application)
             && Timer::read(&document).is_some_and(|timer| timer.command == CLEAR_DROPPED);
         self.timer_due = Some(if sees_expired_rows { TimeMs(0) } else { timer.at });
-        let result = self.run_command(index, position, application, key, &document, world);
+        let trigger = Trigger::Timer {
+            due: timer.at,
+            key: timer.key.clone(),
+        };
+        let result = self.triggered_by(trigger, |machine| {
+            machine.run_command(index, position, application, key, &document, world)
+        });
         self.timer_due = None;
         result.and_then(|()| self.end_exemption(application, key, world))
     }

@@ -199,7 +199,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "held",
-        features: &[Feature::HeldCalls],
+        features: &[Feature::HeldCalls, Feature::DerivedCallKeys],
         run: |cluster| Box::pin(hold_call(cluster)),
     },
     Step {

@@ -16,6 +16,10 @@ pub struct InternalCommands {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<String>>))]
     pub endpoints: BTreeMap<u32, BTreeSet<String>>,
+    /// The application versions whose manifests set `propagate_idempotency_keys`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<u32>))]
+    pub propagate_idempotency_keys: BTreeSet<u32>,
     /// The `chain` of each table, by application version. Versions and tables without one are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BTreeMap<String, Vec<u16>>>))]

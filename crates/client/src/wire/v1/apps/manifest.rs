@@ -70,6 +70,10 @@ pub struct AppManifest {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub endpoints: BTreeSet<String>,
+    /// Whether the `Idempotency-Key` of a call derives from that of its command. Requires level 5. Responses omit this field;
+    /// see `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub propagate_idempotency_keys: bool,
 }
 
 impl AppManifest {
@@ -92,6 +96,7 @@ impl AppManifest {
             baseline: None,
             config: serde_json::Map::new(),
             endpoints: BTreeSet::new(),
+            propagate_idempotency_keys: false,
         }
     }
 

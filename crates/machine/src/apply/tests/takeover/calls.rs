@@ -32,9 +32,10 @@ fn take_over(target: &mut Run, source: &mut Run) {
 }
 
 #[test]
-fn calls_move_with_their_ids_and_return() {
+fn calls_move_with_their_keys_and_return() {
     let (mut blue, mut green) = calling_clusters(LEVEL_MAX);
-    blue.act_once(CHARGE);
+    let session = blue.opened();
+    let key = blue.charge_in(session, 1, CHARGE)[0];
     blue.act_once(ONCE);
     // These calls need more than one page.
     blue.act_once(|context| {
@@ -45,9 +46,13 @@ fn calls_move_with_their_ids_and_return() {
     });
     blue.pause_calls(Some("mail"), true);
     green.machine.catalog_mut().cluster.calls.epoch = 5;
-    let call = blue.call_ref("a");
     take_over(&mut green, &mut blue);
-    assert_eq!((green.call_ref("a"), green.call_counts()), (call.clone(), (5, 0)));
+    let call = green.call_ref("a");
+    assert_eq!(
+        (green.stored_call("a").unwrap().idempotency_key(), green.call_counts()),
+        (key, (5, 0))
+    );
+    assert_ne!(call.id, key);
     let control = &green.machine.catalog().cluster.calls;
     assert!(control.pauses("mail") && !control.pauses("bank"));
     assert!(green.stored_call("once").unwrap().is_unsent(control));
@@ -97,4 +102,15 @@ fn level_2_ignores_the_pause() {
         (&cluster.calls, &*cluster.access),
         (&Default::default(), &Access::default())
     );
+}
+
+#[test]
+fn level_4_receives_a_derived_key_as_the_id() {
+    let (mut blue, mut green) = calling_clusters(Level(4));
+    green.switch_to_calling(1);
+    let session = blue.opened();
+    let key = blue.charge_in(session, 1, CHARGE)[0];
+    take_over(&mut green, &mut blue);
+    let call = green.stored_call("a").unwrap();
+    assert_eq!((call.id, call.derived_key), (key, None));
 }
