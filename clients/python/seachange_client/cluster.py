@@ -113,13 +113,14 @@ class Cluster:
         doubt, token = attempts.doubt, attempts.token
         last = Unavailable("unavailable", "the timeout passed before the request was sent")
         rounds = timeouts = 0
+        has_response = False
         while time.monotonic() < deadline:
             first, untrusted = self._first, 0
             for address in self._addresses[first:] + self._addresses[:first]:
                 if time.monotonic() >= deadline:
                     break
                 try:
-                    self._probe(address, rounds, deadline)
+                    has_response |= self._probe(address, _probe_doublings(rounds, has_response), deadline)
                     return self._attempt(address, request, read, self._limit(request, timeouts, deadline), token)
                 except NoResponse as error:
                     self.avoid(address)
@@ -158,11 +159,14 @@ class Cluster:
             return left
         return min(left, self.timeout * FIRST_ATTEMPT_SHARE * 2.0 ** min(timeouts, 8))
 
-    def _probe(self, address: Address, rounds: int, deadline: float) -> None:
-        """Checks quickly that a new address responds, so that a silent one neither delays nor receives the request."""
+    def _probe(self, address: Address, doublings: int, deadline: float) -> bool:
+        """Checks quickly that a new address responds, so that a silent one neither delays nor receives the request.
+
+        Returns false if no check was needed.
+        """
         if address == self._confirmed or len(self._addresses) == 1:
-            return
-        seconds = min(PROBE_SECONDS, self.timeout / (len(self._addresses) + 1)) * 2.0 ** min(rounds, 8)
+            return False
+        seconds = min(PROBE_SECONDS, self.timeout / (len(self._addresses) + 1)) * 2.0 ** min(doublings, 8)
         try:
             response = self._transport.send(address, PROBE, None, max(min(seconds, deadline - time.monotonic()), 0.001))
             response.read()
@@ -171,6 +175,7 @@ class Cluster:
         except NoResponse as error:
             error.was_sent = False
             raise
+        return True
 
     def _attempt(
         self, address: Address, request: Request, read: Callable[[Response], T], seconds: float, token: str | None
@@ -181,6 +186,13 @@ class Cluster:
         result = read(response)
         self._first, self._confirmed = self._addresses.index(address), address
         return result
+
+
+def _probe_doublings(rounds: int, has_response: bool) -> int:
+    """If some node responds, the silent ones may be a lost region, so only every fourth round waits longer for them."""
+    if not has_response:
+        return rounds
+    return (rounds + 1) // 4 if rounds % 4 == 3 else 0
 
 
 def _error(response: Response) -> Exception:

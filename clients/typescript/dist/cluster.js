@@ -71,13 +71,15 @@ export class Cluster {
         let { doubt, token } = attempts;
         let last = new Unavailable("unavailable", "the timeout passed before the request was sent");
         let timeouts = 0;
+        let hasResponse = false;
         for (let rounds = 0; performance.now() < deadline; rounds++) {
             let untrusted = 0;
             for (const address of [...this.addresses.slice(this.#first), ...this.addresses.slice(0, this.#first)]) {
                 if (performance.now() >= deadline)
                     break;
                 try {
-                    await this.#probe(address, request, rounds, deadline);
+                    if (await this.#probe(address, request, probeDoublings(rounds, hasResponse), deadline))
+                        hasResponse = true;
                     const limitMs = request.retry === "never" ? Infinity : this.timeoutMs * FIRST_ATTEMPT_SHARE * 2 ** timeouts;
                     return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()), token);
                 }
@@ -114,11 +116,14 @@ export class Cluster {
     close() {
         this.#transport.close();
     }
-    /** Checks quickly that a new address responds, so that a silent one neither delays nor receives the request. */
-    async #probe(address, { signal }, rounds, deadline) {
+    /**
+     * Checks quickly that a new address responds, so that a silent one neither delays nor receives the request. Returns
+     * false if no check was needed.
+     */
+    async #probe(address, { signal }, doublings, deadline) {
         if (address === this.#confirmed || this.addresses.length === 1)
-            return;
-        const limitMs = Math.min(PROBE_MS, this.timeoutMs / (this.addresses.length + 1)) * 2 ** rounds;
+            return false;
+        const limitMs = Math.min(PROBE_MS, this.timeoutMs / (this.addresses.length + 1)) * 2 ** doublings;
         const probe = { method: "GET", path: "/healthz", retry: "always", signal };
         const exchange = new Exchange(address, probe, Math.min(limitMs, deadline - performance.now()));
         try {
@@ -133,6 +138,7 @@ export class Cluster {
                 error.wasSent = false;
             throw error;
         }
+        return true;
     }
     async #attempt(address, request, read, limitMs, token) {
         token ??= await this.#token();
@@ -145,6 +151,12 @@ export class Cluster {
         this.#confirmed = address;
         return result;
     }
+}
+/** If some node responds, the silent ones may be a lost region, so only every fourth round waits longer for them. */
+function probeDoublings(rounds, hasResponse) {
+    if (!hasResponse)
+        return rounds;
+    return rounds % 4 === 3 ? (rounds + 1) / 4 : 0;
 }
 async function errorOf(exchange) {
     const { address, status } = exchange;

@@ -98,12 +98,13 @@ export class Cluster {
     let { doubt, token } = attempts;
     let last = new Unavailable("unavailable", "the timeout passed before the request was sent");
     let timeouts = 0;
+    let hasResponse = false;
     for (let rounds = 0; performance.now() < deadline; rounds++) {
       let untrusted = 0;
       for (const address of [...this.addresses.slice(this.#first), ...this.addresses.slice(0, this.#first)]) {
         if (performance.now() >= deadline) break;
         try {
-          await this.#probe(address, request, rounds, deadline);
+          if (await this.#probe(address, request, probeDoublings(rounds, hasResponse), deadline)) hasResponse = true;
           const limitMs = request.retry === "never" ? Infinity : this.timeoutMs * FIRST_ATTEMPT_SHARE * 2 ** timeouts;
           return await this.#attempt(address, request, read, Math.min(limitMs, deadline - performance.now()), token);
         } catch (error) {
@@ -133,10 +134,13 @@ export class Cluster {
     this.#transport.close();
   }
 
-  /** Checks quickly that a new address responds, so that a silent one neither delays nor receives the request. */
-  async #probe(address: string, { signal }: Request, rounds: number, deadline: number): Promise<void> {
-    if (address === this.#confirmed || this.addresses.length === 1) return;
-    const limitMs = Math.min(PROBE_MS, this.timeoutMs / (this.addresses.length + 1)) * 2 ** rounds;
+  /**
+   * Checks quickly that a new address responds, so that a silent one neither delays nor receives the request. Returns
+   * false if no check was needed.
+   */
+  async #probe(address: string, { signal }: Request, doublings: number, deadline: number): Promise<boolean> {
+    if (address === this.#confirmed || this.addresses.length === 1) return false;
+    const limitMs = Math.min(PROBE_MS, this.timeoutMs / (this.addresses.length + 1)) * 2 ** doublings;
     const probe: Request = { method: "GET", path: "/healthz", retry: "always", signal };
     const exchange = new Exchange(address, probe, Math.min(limitMs, deadline - performance.now()));
     try {
@@ -149,6 +153,7 @@ export class Cluster {
       if (error instanceof NoResponse) error.wasSent = false;
       throw error;
     }
+    return true;
   }
 
   async #attempt<T>(address: string, request: Request, read: Read<T>, limitMs: number, token?: string): Promise<T> {
@@ -161,6 +166,12 @@ export class Cluster {
     this.#confirmed = address;
     return result;
   }
+}
+
+/** If some node responds, the silent ones may be a lost region, so only every fourth round waits longer for them. */
+function probeDoublings(rounds: number, hasResponse: boolean): number {
+  if (!hasResponse) return rounds;
+  return rounds % 4 === 3 ? (rounds + 1) / 4 : 0;
 }
 
 async function errorOf(exchange: Exchange): Promise<Error> {

@@ -18,6 +18,8 @@ pub(crate) struct Addresses {
     failed: BTreeMap<String, Failure>,
     /// The address that last served a request, unless it has failed since.
     last_used: Option<String>,
+    /// Whether the latest failure was that of an unreachable address.
+    was_unreachable: bool,
     /// The index at which the next round-robin search begins.
     cursor: usize,
     connect_timeouts: ConnectTimeouts,
@@ -44,6 +46,7 @@ impl Addresses {
             hint: None,
             failed: BTreeMap::new(),
             last_used: None,
+            was_unreachable: false,
             cursor: 0,
             connect_timeouts: ConnectTimeouts::default(),
         }
@@ -108,6 +111,7 @@ impl Addresses {
     fn record_failure(&mut self, address: &str, failure: Failure) {
         self.hint.take_if(|hint| hint == address);
         self.last_used.take_if(|last_used| last_used == address);
+        self.was_unreachable = failure.unreachable;
         self.failed.insert(address.to_owned(), failure);
     }
 
@@ -123,7 +127,8 @@ impl Addresses {
     }
 
     /// Returns the hinted leader, if any. Otherwise returns the address whose last failure is the oldest, with ties
-    /// broken round-robin.
+    /// broken round-robin. Addresses that did not respond take turns with those that did, so that the client does not wait
+    /// for each node of a lost region before it asks a standby again.
     pub(crate) fn choose(&mut self) -> String {
         if let Some(hint) = self.hint.take() {
             return hint;
@@ -131,7 +136,10 @@ impl Addresses {
         let count = self.known.len();
         let chosen = (0..count)
             .map(|step| (self.cursor + step) % count)
-            .min_by_key(|at| self.failed.get(&self.known[*at]).map(|failure| failure.at))
+            .min_by_key(|at| {
+                let failure = self.failed.get(&self.known[*at]);
+                failure.map(|failure| (self.was_unreachable && failure.unreachable, failure.at))
+            })
             .unwrap_or(0);
         self.cursor = (chosen + 1) % count.max(1);
         self.known.get(chosen).cloned().unwrap_or_default()
@@ -161,6 +169,21 @@ mod tests {
         assert_eq!(addresses.choose(), "c:1");
         addresses.unreachable("c:1", at(3));
         assert_eq!(addresses.choose(), "a:1");
+    }
+
+    #[test]
+    fn standby_is_asked_between_lost_nodes() {
+        let mut addresses = Addresses::new(&["a", "b", "c", "standby"].map(str::to_owned));
+        let tried = Vec::from_iter((0..10).map(|ms| {
+            let address = addresses.choose();
+            if address == "standby" {
+                addresses.unusable(&address, at(ms));
+            } else {
+                addresses.unreachable(&address, at(ms));
+            }
+            address
+        }));
+        assert_eq!(tried.join(" "), "a b c standby a standby b standby c standby");
     }
 
     #[test]

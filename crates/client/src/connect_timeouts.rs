@@ -3,6 +3,9 @@ use std::time::Duration;
 
 use crate::limits::CONNECT;
 
+/// The number of initial timeouts by which an ordinary attempt can be extended.
+const GROWTH_MAX: u32 = 2;
+
 /// The timeouts for connection setup. A short timeout lets the client fail over quickly, but would lock it out on a slow
 /// network, so the timeout grows when no faster address is available.
 #[derive(Debug, Default)]
@@ -23,7 +26,13 @@ impl ConnectTimeouts {
         }
         // The leader may be slower to reach than the nodes that redirect to it.
         let timeouts = self.timeouts.get(address).copied().unwrap_or(0);
-        let mut timeout = CONNECT.max(self.last_setup * 2).saturating_mul(1 + timeouts / 2);
+        // The nodes of a lost region time out for hours, and each attempt delays the failover. Long ones become rare.
+        let growth = if timeouts.is_power_of_two() {
+            timeouts / 2
+        } else {
+            GROWTH_MAX.min(timeouts / 2)
+        };
+        let mut timeout = CONNECT.max(self.last_setup * 2).saturating_mul(1 + growth);
         let slow = self.failed.values().filter(|is_slow| **is_slow).count();
         if slow > 0 && known.iter().all(|other| self.failed.contains_key(other)) {
             timeout = timeout.max(deadline / slow as u32);
@@ -93,5 +102,18 @@ mod tests {
             timeout
         });
         assert_eq!(attempts, [1, 1, 2, 2, 3]);
+    }
+
+    #[test]
+    fn lost_address_rarely_gets_long_timeout() {
+        let mut timeouts = ConnectTimeouts::default();
+        let attempts = [(); 100].map(|()| {
+            timeouts.record("a", Duration::ZERO, true);
+            let timeout = seconds(&timeouts, "b");
+            timeouts.record("b", Duration::from_secs(timeout), false);
+            timeout
+        });
+        let long = attempts.into_iter().filter(|timeout| *timeout > 3);
+        assert_eq!(Vec::from_iter(long), [5, 9, 12, 12]);
     }
 }

@@ -14,6 +14,7 @@ import ledger_single
 from ledger import LedgerClient
 from seachange_client import Client, Failed, File, IdempotencyKey, OutcomeUnknown, Refused, Unavailable
 from seachange_client.addresses import parse_addresses
+from seachange_client.cluster import _probe_doublings
 from seachange_client.session import WINDOW
 
 FIXTURE = json.loads(os.environ["SEACHANGE_FIXTURE"])
@@ -182,6 +183,10 @@ class Faults(Case):
             ledger_single.LedgerClient(at, token=TOKEN).transfer(transfer)
         self.assertEqual(self.transferred(), 8)
         self.fails(Failed, "unrecognised", self.through("status-404").get, "/v1/apps")
+
+    def test_lost_region_rarely_gets_longer_probes(self):
+        self.assertEqual([_probe_doublings(rounds, True) for rounds in range(8)], [0, 0, 0, 1, 0, 0, 0, 2])
+        self.assertEqual([_probe_doublings(rounds, False) for rounds in range(3)], [0, 1, 2])
 
     def test_lost_responses_apply_once(self):
         transfer, client = self.accounts(), self.through("lose-first")

@@ -7,7 +7,7 @@ use futures::future::{Either, select};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Attempt, Http, HttpRequest, HttpResponse, RetryPolicy, Success};
+use super::{Attempt, History, Http, HttpRequest, HttpResponse, RetryPolicy, Success};
 use crate::wire::Code;
 use crate::{Error, limits};
 
@@ -35,7 +35,7 @@ impl Http {
     /// Returns `None` if the request must be retried.
     async fn first_attempt(&self, request: &HttpRequest) -> Option<Result<HttpResponse, Error>> {
         let deadline = self.environment.clock.now() + self.options.deadline.max(FIRST_ATTEMPT_TIME);
-        match self.attempt(request, true, deadline, 0).await {
+        match self.attempt(request, true, deadline, History::default()).await {
             Attempt::Done(Success::Complete(response)) => Some(Ok(response)),
             Attempt::Final(failed) if failed.error.code() != Code::OutcomeUnknown => Some(Err(failed.error)),
             _ => None,

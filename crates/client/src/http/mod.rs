@@ -85,6 +85,13 @@ enum Success {
     Streaming(String, hyper::Response<Incoming>),
 }
 
+/// The earlier attempts of a request.
+#[derive(Clone, Copy, Default)]
+struct History {
+    retries: u32,
+    has_timed_out: bool,
+}
+
 /// The result of one attempt.
 enum Attempt {
     Done(Success),
@@ -343,9 +350,11 @@ impl Http {
     async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Success, RequestError> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
-        let (mut retries, mut cause, mut doubt) = (0, None, None);
+        let (mut history, mut cause, mut doubt) = (History::default(), None, None);
         loop {
-            let error = match self.attempt(request, whole, deadline, retries).await {
+            let attempt = self.attempt(request, whole, deadline, history).await;
+            history.has_timed_out |= matches!(attempt, Attempt::TimedOut(_));
+            let error = match attempt {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::Final(failed) if failed.error.code().can_differ_between_attempts() => {
                     return Err(doubt.map_or(failed, |doubt| Error::OutcomeUnknown(doubt).into()));
@@ -359,8 +368,8 @@ impl Http {
                     None => last,
                 }),
             };
-            retries += 1;
-            let pause = limits::pause(retries);
+            history.retries += 1;
+            let pause = limits::pause(history.retries);
             if clock.now() + pause >= deadline {
                 return Err(doubt.map_or(error, Error::OutcomeUnknown).into());
             }
@@ -368,7 +377,7 @@ impl Http {
         }
     }
 
-    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Instant, retries: u32) -> Attempt {
+    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Instant, history: History) -> Attempt {
         let (address, is_unconfirmed) = {
             let mut addresses = self.addresses.lock();
             let address = addresses.choose();
@@ -377,9 +386,9 @@ impl Http {
         };
         let clock = &self.environment.clock;
         // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
-        // another node.
+        // another node. A write also waits until the deadline, and after one node that hangs, its whole region may.
         if is_unconfirmed
-            && request.repeat == RetryPolicy::IfNotDone
+            && (!request.is_read() || history.has_timed_out)
             && let Err(failed) = self.probe(&address, deadline).await
         {
             return self.handle_no_response(request, &address, failed);
@@ -389,7 +398,7 @@ impl Http {
             Err(failed) => return self.handle_no_response(request, &address, failed),
         };
         let until = if request.is_read() {
-            deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
+            deadline.min(clock.now() + limits::read_attempt(self.options.deadline, history.retries))
         } else {
             deadline
         };

@@ -69,6 +69,26 @@ async fn slow_setup_succeeds_within_the_deadline() {
     assert_eq!(drive(&environment, callers, servers).await, (200, 200, 7));
 }
 
+#[tokio::test]
+async fn read_gets_past_a_region_that_hangs() {
+    let environment = environment();
+    let mut nodes = Vec::new();
+    for _ in 0..5 {
+        nodes.push(FakeHttp::start(&environment).await);
+    }
+    let options = client::Options::new(nodes.iter().map(FakeHttp::address)).deadline(Duration::from_secs(7));
+    let http = client::Http::new(environment.clone(), options).unwrap();
+    let standby = async {
+        for path in ["/healthz", "/v1/apps"] {
+            let pending = nodes[4].next_request().await;
+            assert_eq!(pending.line, format!("GET {path} HTTP/1.1"));
+            pending.respond("200 OK", "{}").await;
+        }
+    };
+    let response = drive(&environment, http.send(&HttpRequest::get("/v1/apps")), standby).await;
+    assert_eq!(response.unwrap().address, nodes[4].address());
+}
+
 async fn open_session(client: &Client) -> Result<u64, Code> {
     client.open_session().await.map_err(|error| error.code())
 }
