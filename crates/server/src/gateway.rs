@@ -1,12 +1,14 @@
 //! Tracks which cluster is serving and at which addresses, on behalf of a gateway.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::{Code, HandoverRecord, ServedBy};
-use client::{Admin, Options};
+use client::wire::{Code, HandoverRecord, ServedBy, Status};
+use client::{Admin, HttpRequest, Options};
 use edge::gateway::{ClusterLocation, ClusterLocator};
 use environment::Environment;
+use futures::future::join_all;
 use machine::ClusterId;
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -15,6 +17,8 @@ use tracing::{info, warn};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for each polling request.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which [`rank`] waits for silent nodes.
+const RANK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of a chain of takeovers to follow.
 const HOPS_MAX: usize = 8;
 
@@ -33,17 +37,17 @@ impl PollingLocator {
     /// # Errors
     /// No node responded, or the gateway's credentials were rejected.
     pub async fn start(environment: Environment, seeds: Vec<String>) -> Result<Arc<PollingLocator>, client::Error> {
-        let location = find(&environment, seeds.clone()).await?;
+        let (location, epoch) = find(&environment, rank(&environment, seeds.clone()).await).await?;
         let locator = Arc::new(PollingLocator {
             environment: environment.clone(),
             seeds,
             location: RwLock::new(Arc::new(location)),
         });
-        environment.spawn("gateway", locator.clone().follow());
+        environment.spawn("gateway", locator.clone().follow(epoch));
         Ok(locator)
     }
 
-    async fn follow(self: Arc<Self>) {
+    async fn follow(self: Arc<Self>, mut epoch: u64) {
         loop {
             self.environment.sleep(POLL_INTERVAL).await;
             let last = self.locate();
@@ -52,9 +56,20 @@ impl PollingLocator {
             let addresses = if last.is_responding {
                 [last.addresses.as_slice(), self.seeds.as_slice()].concat()
             } else {
-                [self.seeds.as_slice(), last.addresses.as_slice()].concat()
+                let addresses = [self.seeds.as_slice(), last.addresses.as_slice()].concat();
+                rank(&self.environment, addresses).await
             };
-            let next = match find(&self.environment, addresses).await {
+            let found = find(&self.environment, addresses).await;
+            let found = found.and_then(|(next, next_epoch)| {
+                // A region that is cut off still serves after a promotion, but its writes are lost.
+                if next.cluster == last.cluster && next_epoch < epoch {
+                    let reason = format!("the node that responded is in epoch {next_epoch}, which has ended");
+                    return Err(client::Error::Unavailable(reason));
+                }
+                epoch = next_epoch;
+                Ok(next)
+            });
+            let next = match found {
                 Ok(next) => {
                     if last.is_responding && !next.is_responding {
                         warn!(target: log_target!(), cluster = %next.cluster.name(), "the cluster has no leader with a quorum");
@@ -89,8 +104,39 @@ impl ClusterLocator for PollingLocator {
     }
 }
 
-/// Follows the takeovers from the cluster at `addresses` to the cluster that serves.
-async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<ClusterLocation, client::Error> {
+/// Queries all addresses at once, and orders them. One at a time, the nodes of a silent region would use up the timeout.
+async fn rank(environment: &Environment, addresses: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let addresses = Vec::from_iter(addresses.into_iter().filter(|address| seen.insert(address.clone())));
+    if addresses.len() < 2 {
+        return addresses;
+    }
+    let query = async |address: &String| {
+        let options = Options::new([address]).named("gateway").deadline(RANK_TIMEOUT);
+        let admin = Admin::new(environment.clone(), options).ok()?;
+        let response = admin.http().send_once(&HttpRequest::get("/v1/status")).await;
+        let status: Status = response.ok()?.json().ok()?;
+        Some((status.cluster, status.epoch))
+    };
+    let mut queries = Vec::new();
+    for address in &addresses {
+        queries.push(query(address));
+    }
+    let epochs = join_all(queries).await;
+    order(addresses, &epochs)
+}
+
+/// Moves the addresses that responded to the front, and omits those in an earlier epoch of their cluster.
+fn order(addresses: Vec<String>, epochs: &[Option<(String, u64)>]) -> Vec<String> {
+    let is_outdated = |own: &(String, u64)| epochs.iter().flatten().any(|other| other.0 == own.0 && other.1 > own.1);
+    let mut ordered = Vec::from_iter(addresses.into_iter().zip(epochs));
+    ordered.retain(|(_, epoch)| !epoch.as_ref().is_some_and(is_outdated));
+    ordered.sort_by_key(|(_, epoch)| epoch.is_none());
+    ordered.into_iter().map(|(address, _)| address).collect()
+}
+
+/// Follows the takeovers from the cluster at `addresses` to the cluster that serves. Also returns its epoch.
+async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<(ClusterLocation, u64), client::Error> {
     for _ in 0..HOPS_MAX {
         let options = Options::new(addresses).named("gateway").deadline(POLL_TIMEOUT);
         let admin = Admin::new(environment.clone(), options)?;
@@ -126,11 +172,12 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
                 addresses.push(address);
             }
         }
-        return Ok(ClusterLocation {
+        let location = ClusterLocation {
             cluster: ClusterId(cluster),
             addresses,
             is_responding,
-        });
+        };
+        return Ok((location, status.epoch));
     }
     let reason = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
     Err(client::Error::Unavailable(reason))
@@ -149,4 +196,17 @@ fn has_quorum(handover: &Result<HandoverRecord, client::Error>) -> bool {
         handover.as_ref().map_err(client::Error::code),
         Err(Code::NoLeader | Code::NotLeader | Code::ReadUnconfirmed | Code::Unavailable | Code::OutcomeUnknown)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn responding_nodes_of_latest_epoch_come_first() {
+        let addresses = ["silent", "old", "other", "new"].map(str::to_owned);
+        let epochs = [None, Some(("a", 1)), Some(("b", 1)), Some(("a", 2))];
+        let epochs = epochs.map(|epoch| epoch.map(|(cluster, epoch)| (cluster.to_owned(), epoch)));
+        assert_eq!(order(addresses.into(), &epochs), ["other", "new", "silent"]);
+    }
 }

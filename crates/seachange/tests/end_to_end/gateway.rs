@@ -742,9 +742,9 @@ async fn readiness_requires_a_quorum() {
 async fn silent_seeds_do_not_affect_readiness() {
     let (node, environment) = (MockNode::start(None).await, real::environment());
     // The kernel completes connections to these listeners, but nothing reads from them.
-    let first = environment.network.bind("127.0.0.1:0").await.unwrap();
-    let second = environment.network.bind("127.0.0.1:0").await.unwrap();
-    let seeds = format!("{},{},{}", first.local_addr(), second.local_addr(), node.address);
+    let silent = futures::future::join_all([(); 5].map(|()| environment.network.bind("127.0.0.1:0"))).await;
+    let silent = silent.iter().map(|listener| listener.as_ref().unwrap().local_addr());
+    let seeds = String::from_iter(silent.map(|address| format!("{address},"))) + &node.address;
     let gateway = Fixture::start_with_seeds(&seeds, node, &[], environment);
     let readiness = async || gateway.call("GET /readyz", "").await.0.status();
     assert_eq!(readiness().await, 200);
