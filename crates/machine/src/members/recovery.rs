@@ -42,7 +42,11 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
 
 pub(crate) fn promote_standbys(catalog: &mut Catalog, index: Index, time: TimeMs, promotion: Promotion) -> Decision {
     standby::promote(catalog, index, time, &promotion);
-    recover(catalog, index, time, promotion.recovery)
+    // The old members are expected to rejoin as standbys, so their names remain admitted.
+    let admitted = catalog.cluster.admission.names.clone();
+    let decision = recover(catalog, index, time, promotion.recovery);
+    catalog.cluster.admission.names = admitted;
+    decision
 }
 
 impl Catalog {

@@ -100,6 +100,26 @@ fn recovery_and_renaming_withdraw_admission() {
 }
 
 #[test]
+fn promotion_retains_admission_of_old_members() {
+    let mut run = Run::restricted();
+    run.control(Body::PromoteStandbys(crate::standby::Promotion {
+        recovery: Recover {
+            survivor: NodeId(1),
+            dead: [NodeId(2)].into(),
+            held: Index(1),
+            committed: Index(1),
+            reason: String::new(),
+        },
+        held_term: crate::Term(1),
+        era: crate::standby::Era { number: 1 },
+        voters: [NodeId(1)].into(),
+        counted: [NodeId(1)].into(),
+    }));
+    assert!(run.machine.catalog().was_removed(NodeId(2)));
+    assert_eq!(run.admitted(), ["a", "b"]);
+}
+
+#[test]
 fn repeated_restriction_does_not_undo_withdrawal() {
     let mut run = Run::restricted();
     let withdraw = || Body::ChangeAdmission(ChangeAdmission::Withdraw { name: "b".into() });
