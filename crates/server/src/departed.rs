@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use environment::Disk;
 use node::MODULE_CACHE_DIRECTORY;
+use store::format::supersession;
 
 /// Name of the marker file that contains the time of removal, in milliseconds since the Unix epoch.
 ///
@@ -41,7 +42,7 @@ pub enum DataState {
     Deleted,
 }
 
-/// Deletes the data in a directory if its node was removed at least `retention` ago.
+/// Deletes the data in a directory if its node was removed at least `retention` ago. Superseded data is never deleted.
 ///
 /// # Errors
 /// A disk operation failed.
@@ -54,6 +55,9 @@ pub fn purge_if_expired(
     let Some(since) = read(disk, data)? else {
         return Ok(DataState::Present);
     };
+    if supersession::is_marked(&**disk, data)? {
+        return Ok(DataState::Present);
+    }
     let retention = retention.map(|retention| u64::try_from(retention.as_millis()).unwrap_or(u64::MAX));
     let is_over = retention.is_some_and(|retention| now_ms.saturating_sub(since) >= retention);
     let left: Vec<_> = disk.list(data)?.into_iter().filter(is_node_file).collect();

@@ -31,6 +31,8 @@ pub mod owner;
 mod reuse;
 pub mod running;
 pub mod samples;
+#[doc(hidden)]
+pub mod standby;
 mod startup_probes;
 mod tiering;
 

@@ -10,60 +10,89 @@ use environment::{Disk, Entry};
 
 use super::departed::{MARKER_FILE, is_node_file};
 
-/// The start of the name of a subdirectory with old data. The rest is the time of the move, in milliseconds since the
-/// Unix epoch.
-const SET_ASIDE_PREFIX: &str = "removed-";
-/// The name of that subdirectory until it is complete.
-const PARTIAL: &str = "removed-partial";
+/// A kind of subdirectory with old data. Its name is this prefix and the time of the move, in milliseconds since the Unix
+/// epoch. Until the move is complete, `partial` takes the place of the time.
+#[derive(Clone, Copy)]
+pub(super) struct SetAside(&'static str);
+
+/// The data of a removed member, which can expire.
+const REMOVED: SetAside = SetAside("removed-");
+/// The data of a superseded member, which only an operator deletes.
+pub(super) const SUPERSEDED: SetAside = SetAside("superseded-");
+
+impl SetAside {
+    pub fn partial(self, data: &Path) -> PathBuf {
+        data.join(format!("{}partial", self.0))
+    }
+
+    /// Moves the node's files into a new subdirectory, and returns its path. The caller must hold the directory's lock.
+    pub fn move_files(self, disk: &dyn Disk, data: &Path, now_ms: u64) -> io::Result<PathBuf> {
+        let partial = self.partial(data);
+        disk.create_dir_all(&partial)?;
+        disk.sync_dir(data)?;
+        let mut entries = disk.list(data)?;
+        entries.retain(|entry| is_node_file(entry) || entry.path.ends_with(MARKER_FILE));
+        // The identity moves last, so that a node without `--reuse-removed` does not take the remaining files for its own.
+        entries.sort_by_key(|entry| entry.path.ends_with(store::format::IDENTITY_FILE));
+        for entry in entries {
+            disk.rename(&entry.path, &partial.join(entry.path.file_name().unwrap_or_default()))?;
+            disk.sync_dir(&partial)?;
+            disk.sync_dir(data)?;
+        }
+        // The clock may have been set back since an earlier move.
+        let latest = disk.list(data)?.iter().filter_map(|entry| self.time_of(entry)).max();
+        let time_ms = latest.map_or(now_ms, |latest| now_ms.max(latest.saturating_add(1)));
+        let complete = data.join(format!("{}{time_ms}", self.0));
+        disk.rename(&partial, &complete)?;
+        disk.sync_dir(data)?;
+        Ok(complete)
+    }
+
+    /// Returns the complete subdirectory of the latest move.
+    pub fn latest(self, disk: &dyn Disk, data: &Path) -> io::Result<Option<PathBuf>> {
+        if !disk.exists(data)? {
+            return Ok(None);
+        }
+        let entries = disk.list(data)?.into_iter();
+        let dated = entries.filter_map(|entry| Some((self.time_of(&entry)?, entry.path)));
+        Ok(dated.max().map(|(_, path)| path))
+    }
+
+    fn time_of(self, entry: &Entry) -> Option<u64> {
+        let name = entry.path.file_name()?.to_str().filter(|_| entry.is_dir)?;
+        name.strip_prefix(self.0)?.parse().ok()
+    }
+}
 
 /// Returns whether the directory is known to belong to a removed member, without asking the cluster.
 pub(super) fn is_pending(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
-    Ok(disk.exists(&data.join(MARKER_FILE))? || disk.exists(&data.join(PARTIAL))?)
+    Ok(disk.exists(&data.join(MARKER_FILE))? || disk.exists(&REMOVED.partial(data))?)
 }
 
 /// Moves the node's files into a new subdirectory, and returns its path. After a crash, [`is_pending`] is true, and
 /// another call completes the move.
 pub(super) fn set_aside(disk: &dyn Disk, data: &Path, now_ms: u64) -> io::Result<PathBuf> {
     let _lock = disk.lock(&data.join("lock"))?;
-    let partial = data.join(PARTIAL);
-    disk.create_dir_all(&partial)?;
-    disk.sync_dir(data)?;
-    let mut entries = disk.list(data)?;
-    entries.retain(|entry| is_node_file(entry) || entry.path.ends_with(MARKER_FILE));
-    // The identity moves last, so that a node without `--reuse-removed` does not take the remaining files for its own.
-    entries.sort_by_key(|entry| entry.path.ends_with(store::format::IDENTITY_FILE));
-    for entry in entries {
-        disk.rename(&entry.path, &partial.join(entry.path.file_name().unwrap_or_default()))?;
-        disk.sync_dir(&partial)?;
-        disk.sync_dir(data)?;
-    }
-    // The clock may have been set back since an earlier move.
-    let latest = disk.list(data)?.iter().filter_map(set_aside_at).max();
-    let time_ms = latest.map_or(now_ms, |latest| now_ms.max(latest.saturating_add(1)));
-    let complete = data.join(format!("{SET_ASIDE_PREFIX}{time_ms}"));
-    disk.rename(&partial, &complete)?;
-    disk.sync_dir(data)?;
-    Ok(complete)
+    REMOVED.move_files(disk, data, now_ms)
 }
 
 /// Returns whether the directory holds data that was set aside. This proves that a cluster exists, so the node must not
 /// found one.
 pub(super) fn has_old_data(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
-    let is_old = |entry: &Entry| set_aside_at(entry).is_some() || entry.path.ends_with(PARTIAL);
-    Ok(disk.exists(data)? && disk.list(data)?.iter().any(is_old))
+    for kind in [REMOVED, SUPERSEDED] {
+        if disk.exists(&kind.partial(data))? || kind.latest(disk, data)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
-/// Deletes the data that was set aside at least `retention` ago.
+/// Deletes the data of removed members that was set aside at least `retention` ago.
 pub(super) fn purge_expired(disk: &dyn Disk, data: &Path, retention: Duration, now_ms: u64) -> io::Result<()> {
     let is_expired = |since: u64| Duration::from_millis(now_ms.saturating_sub(since)) >= retention;
     let mut expired = disk.list(data)?;
-    expired.retain(|entry| set_aside_at(entry).is_some_and(is_expired));
+    expired.retain(|entry| REMOVED.time_of(entry).is_some_and(is_expired));
     expired.iter().try_for_each(|entry| disk.remove_dir_all(&entry.path))
-}
-
-fn set_aside_at(entry: &Entry) -> Option<u64> {
-    let name = entry.path.file_name()?.to_str().filter(|_| entry.is_dir)?;
-    name.strip_prefix(SET_ASIDE_PREFIX)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -155,19 +155,17 @@ impl Running {
             let may_reuse = may_reuse && !self.was_member;
             let (reason, restarted) = match ending {
                 ExitReason::Stop(reason) => return reason,
-                ExitReason::Removed(reason) if may_reuse => (reason, self.launcher.start_as_new_member().await),
-                ExitReason::Removed(reason) => {
-                    self.removed = true;
-                    return reason;
-                }
+                ExitReason::Removed(reason) => match self.launcher.vacate(may_reuse) {
+                    Ok(true) => (reason, self.launcher.launch(may_reuse).await),
+                    Ok(false) => {
+                        self.removed = true;
+                        return reason;
+                    }
+                    Err(error) => (reason, Err(error)),
+                },
                 ExitReason::Restart(reason) => {
                     warn!(target: log_target!(), reason, "restarting this node");
-                    match self.launcher.assemble().await {
-                        Err(error) if may_reuse && error.removed().is_some() => {
-                            (reason, self.launcher.start_as_new_member().await)
-                        }
-                        restarted => (reason, restarted),
-                    }
+                    (reason, self.launcher.launch(may_reuse).await)
                 }
             };
             match restarted {

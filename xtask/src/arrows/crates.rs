@@ -38,6 +38,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 20] = [
             "client",
             "credentials",
             "json",
+            "kafka",
             "objects",
         ],
     ),

@@ -152,6 +152,10 @@ impl Archive {
         self.identity.cluster
     }
 
+    pub(super) fn log(&self) -> &Log {
+        &self.log
+    }
+
     /// Returns warnings about files that could not be used.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
@@ -171,7 +175,7 @@ impl Archive {
     }
 
     /// Returns the indexes from which a replay can start, oldest first. Zero means the beginning of the log.
-    fn starts(&self) -> Vec<Index> {
+    pub(super) fn starts(&self) -> Vec<Index> {
         let purged = self.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let nothing = (purged == Index(0)).then_some(Index(0));
         let last = self.committed();
@@ -195,12 +199,16 @@ impl Archive {
     fn begin(&self, registry: &Registry, from: Option<Index>, to: Option<Index>) -> Result<Replay, Error> {
         let committed = self.committed();
         let start = start(&self.starts(), committed, from, to)?.ok_or_else(|| Error::NoStart(self.log.first()))?;
+        self.begin_at(registry, start, to.unwrap_or(committed))
+    }
+
+    /// Starts a replay from the state at `start`. It runs up to `last`, which need not be committed.
+    pub(super) fn begin_at(&self, registry: &Registry, start: Index, last: Index) -> Result<Replay, Error> {
         let state = State::open(self.load(start)?, Default::default());
-        let last = to.unwrap_or(committed);
         let player = Player::with_state(registry, state)?;
         let mut replay = Replay::of(self.log.clone(), player, last, self.witnesses.clone());
         replay.source = self.source;
-        replay.player.skip(self.skips(start, committed)?);
+        replay.player.skip(self.skips(start, self.committed().max(last))?);
         if start > Index(0) {
             replay.prove_start(&self.files.path(start))?;
         }

@@ -48,6 +48,8 @@ pub struct Step {
     pub payload: Bytes,
     /// A reply for each command, in order.
     pub replies: Vec<Reply>,
+    /// The result of an entry that contains no requests.
+    pub decision: Option<Decision>,
     /// The commands that timers and the results of calls ran in this entry, with their outcomes.
     pub timers: Vec<(Request, Outcome)>,
     /// The emitted events with their stream names, in order within each stream.
@@ -188,6 +190,9 @@ impl Replay {
             Output::Decision(Decision::Completed(_) | Decision::Deferred { .. })
         );
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
+        if let Output::Decision(decision) = &output {
+            step.decision = Some(decision.clone());
+        }
         if let Output::Replies(replies) = output {
             step.replies = replies;
             if self.player.machine.catalog().deferred_proposers != 0 {

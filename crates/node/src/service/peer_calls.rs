@@ -219,6 +219,7 @@ impl PeerCallHandler {
         let (learner, named, standby) = (flag()?, flag()?, flag()?);
         let zone = (reader.left() > 0).then(|| String::decode(&mut reader));
         let zone = zone.transpose().map_err(CallFailure::new)?;
+        let is_rejoining = reader.left() > 0 && bool::decode(&mut reader).map_err(CallFailure::new)?;
         reader.end().map_err(CallFailure::new)?;
         // A request with these fields falls back to an older form after a failure, but not after a refusal.
         let is_extended = named || zone.is_some();
@@ -227,6 +228,9 @@ impl PeerCallHandler {
             self.cluster.fresh().await.ok();
         }
         let catalog = self.cluster.catalog();
+        // A superseded node that returns after a switchover to its zone joins the voters there.
+        let joins_voters = |zone: &String| is_rejoining && catalog.zones_of(&catalog.voters).contains(zone);
+        let zone = zone.filter(|zone| catalog.cluster.standby.zones.contains(zone) || !joins_voters(zone));
         let standby_zone = zone.filter(|zone| standby || !learner && catalog.is_standby_zone(zone));
         if let Some(reason) = standby_zone.as_ref().and_then(|zone| catalog.standby_refusal(zone)) {
             return Ok(Proposed::Refused(reason).to_bytes());

@@ -15,6 +15,7 @@ mod founding;
 mod full_disk;
 mod identity;
 mod leadership;
+mod lost_entries;
 mod membership;
 mod observe;
 mod prefetch;

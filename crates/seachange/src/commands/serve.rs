@@ -144,6 +144,9 @@ impl Arguments {
 /// Returns whether the node has recorded its removal. It must not rely on the members to repeat that, because they reject
 /// its connections once its certificate is revoked.
 fn is_removed(config: &Config, environment: &Environment) -> anyhow::Result<bool> {
+    if is_superseded(config, environment) {
+        return Ok(false);
+    }
     if purge_if_removed(config, environment)? == DataState::Deleted {
         return Ok(true);
     }
@@ -178,12 +181,20 @@ fn purge_if_removed(config: &Config, environment: &Environment) -> anyhow::Resul
 
 /// Records this node's permanent removal, and deletes the data at once if its retention period is zero.
 fn handle_removal(config: &Config, environment: &Environment, reason: &str) {
+    if is_superseded(config, environment) {
+        return tracing::error!(reason, "this node is superseded: exiting");
+    }
     tracing::info!(reason, "this node is no longer a member: exiting");
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     let recorded = departed::mark_removed(disk, &config.data, now_ms).map_err(anyhow::Error::from);
     if let Err(error) = recorded.and_then(|()| purge_if_removed(config, environment)) {
         tracing::warn!("this node's data must be deleted manually: {error:#}");
     }
+}
+
+/// Returns whether a promotion has replaced the node's history. The node itself then refuses to start, or rejoins.
+fn is_superseded(config: &Config, environment: &Environment) -> bool {
+    store::format::supersession::is_marked(&*environment.disk, &config.data).unwrap_or(false)
 }
 
 fn explain_leave(config: &Config) {

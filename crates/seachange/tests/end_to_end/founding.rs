@@ -16,17 +16,17 @@ use crate::signed::Certificates;
 use crate::wait::poll;
 
 /// A node whose addresses are known before it starts. Its process is killed on drop.
-struct Node {
+pub struct Node {
     name: &'static str,
-    http: String,
-    peer: String,
+    pub http: String,
+    pub peer: String,
     directory: tempfile::TempDir,
     process: Option<NodeProcess>,
     _ports: [ReservedPort; 2],
 }
 
 impl Node {
-    fn new(name: &'static str) -> Node {
+    pub fn new(name: &'static str) -> Node {
         let ports = [(); 2].map(|()| ReservedPort::new().unwrap());
         let [http, peer] = ports.each_ref().map(|port| port.address().to_string());
         Node {
@@ -39,11 +39,11 @@ impl Node {
         }
     }
 
-    fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
-    fn start(&mut self, binary: &Path, flags: &[&str]) {
+    pub fn start(&mut self, binary: &Path, flags: &[&str]) {
         let mut command = serve(
             binary,
             &self.data(),
@@ -55,7 +55,7 @@ impl Node {
         ));
     }
 
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.process = None;
     }
 
@@ -65,17 +65,20 @@ impl Node {
     }
 
     /// Polls until `check` returns a value. Fails with the node's log after a minute.
-    async fn until<T>(&self, mut check: impl AsyncFnMut() -> Option<T>) -> T {
-        let log = || std::fs::read_to_string(self.directory.path().join("log")).unwrap();
-        poll(&real::environment(), async || check().await.ok_or_else(log)).await
+    pub async fn until<T>(&self, mut check: impl AsyncFnMut() -> Option<T>) -> T {
+        poll(&real::environment(), async || check().await.ok_or_else(|| self.log())).await
     }
 
-    async fn until_health(&self, environment: &Environment, is_expected: impl Fn(&Health) -> bool) {
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.directory.path().join("log")).unwrap()
+    }
+
+    pub async fn until_health(&self, environment: &Environment, is_expected: impl Fn(&Health) -> bool) {
         self.until(async || health_of(&self.http, environment).await.filter(&is_expected))
             .await;
     }
 
-    async fn until_ready(&self) {
+    pub async fn until_ready(&self) {
         self.until_health(&real::environment(), |health| health.ok).await;
     }
 
@@ -85,7 +88,7 @@ impl Node {
         assert!(!self.data().join("identity").exists());
     }
 
-    async fn until_exit(&mut self) -> ExitStatus {
+    pub async fn until_exit(&mut self) -> ExitStatus {
         self.process.take().unwrap().until_exit().await
     }
 
@@ -107,7 +110,7 @@ impl Drop for Node {
     }
 }
 
-fn join_list(nodes: &[Node]) -> String {
+pub fn join_list(nodes: &[Node]) -> String {
     let peers: Vec<&str> = nodes.iter().map(|node| node.peer.as_str()).collect();
     peers.join(",")
 }

@@ -44,6 +44,7 @@ mod permissions;
 mod planning;
 mod project;
 mod readiness;
+mod rejoin;
 mod releases;
 mod replay;
 mod reserved_key;

@@ -15,6 +15,9 @@ settings! {
         reuse_removed: Switch.default_value("false") => reuse_removed: bool = value;
         /// Join as a standby in --zone: a learner that becomes a voter only in a switchover or a promotion
         standby: Switch.default_value("false") => standby: bool = value;
+        /// If a promotion of the standbys has superseded the data directory, set its data aside, export the lost commands,
+        /// and join as a standby
+        rejoin: Switch.default_value("false") => rejoin: bool = value;
     }
     derived {
         /// The addresses of `--join` after the first. The released [`Config::join`] can hold only one.

@@ -10,6 +10,7 @@ pub mod fault;
 pub mod identity;
 pub mod metadata;
 pub mod rejoin;
+pub mod supersession;
 pub mod terms;
 
 use std::io::ErrorKind;
@@ -53,6 +54,8 @@ pub const METADATA: Format = Format::new("notes", b"SEANOTE\n", 1);
 pub const TERMS: Format = Format::new("term history", b"SEATERM\n", 1);
 /// The former ids of a node that has lost its vote.
 pub const REJOIN: Format = Format::new("rejoin record", b"SEAJOIN\n", 1);
+/// The notice that a promotion has replaced a node's history.
+pub const SUPERSESSION: Format = Format::new("supersession notice", b"SEASUPR\n", 1);
 /// The entry at which a node last failed.
 pub const FAULT: Format = Format::new("fault", b"SEAFAUL\n", 1);
 /// The identity of a data directory. Format 1 is written while the directory contains only data of level 1, so that a

@@ -52,8 +52,15 @@ impl Body {
         }
     }
 
+    /// Returns the name of the operation, and its details as the audit stream has them. They contain no secrets.
+    #[must_use]
+    pub fn describe(&self, catalog: &crate::Catalog) -> (&'static str, String) {
+        (Body::current_name(self.bare().name()), self.bare().detail(catalog))
+    }
+
     /// Returns whether the entry is audited. Routine client traffic and module chunks are not.
-    fn is_audited(&self) -> bool {
+    #[must_use]
+    pub fn is_audited(&self) -> bool {
         let controls_calls = matches!(self, Body::ResolveCalls(_) | Body::PauseCalls(_));
         controls_calls || !(self.is_client_request() || matches!(self, Body::ModuleChunk(_)))
     }

@@ -26,6 +26,8 @@ pub enum Blocker {
          has lost its data, run `seachange recover` on the surviving members"
     )]
     NoQuorum(String),
+    #[error("no leader of the promoted standbys responds. If their addresses have changed, add one to --join")]
+    NoPromotedLeader,
     #[error("the member at {address} did not admit this node: {reason}")]
     NotAdmitted { address: String, reason: String },
     #[error("founding a cluster requires every address in --join to respond as an empty node: {0}")]

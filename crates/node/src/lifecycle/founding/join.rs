@@ -3,30 +3,35 @@
 use environment::{Environment, Stream, timeout};
 use futures::future::select_ok;
 use machine::log::codec::Codec;
+use machine::standby::Era;
 use machine::{ClusterId, NodeId, UNNAMED};
 
+use super::standby_join;
 use super::survey::hello;
 use crate::lifecycle::node::Config;
 use crate::limits::{PEER_CALL_TIMEOUT, PEER_PROPOSE_TIMEOUT};
 use crate::peer;
 use crate::peer::frames::{self, CallFailure, Frame, Kind};
-use crate::peer::messages::Proposed;
+use crate::peer::messages::{LogEnd, Proposed};
 use crate::peer::seed::Seed;
 
 /// Returns the first of `members` that has a leader whose quorum responds. `members` must not be empty.
+///
+/// With `era`, the leader must be in that era or a later one. The voters that a promotion has replaced may still have a quorum.
 pub async fn with_quorum<'a>(
     environment: &Environment,
     members: &[(&'a Seed, ClusterId)],
+    era: Option<Era>,
 ) -> Option<(&'a Seed, ClusterId)> {
     let checks = members
         .iter()
-        .map(|member| Box::pin(async move { confirm_quorum(environment, member.0).await.map(|()| *member) }));
+        .map(|member| Box::pin(async move { confirm_quorum(environment, member.0, era).await.map(|()| *member) }));
     select_ok(checks).await.ok().map(|(member, _)| member)
 }
 
 /// Succeeds if the member's leader serves a read index. That the member names a leader is not enough: it assumes the
 /// last leader until another is elected.
-async fn confirm_quorum(environment: &Environment, seed: &Seed) -> Result<(), CallFailure> {
+async fn confirm_quorum(environment: &Environment, seed: &Seed, era: Option<Era>) -> Result<(), CallFailure> {
     let (mut stream, _) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
     let leader = exchange(environment, &mut stream, Kind::LeaderAddress, Vec::new()).await?;
     // A leader names no other leader.
@@ -35,7 +40,14 @@ async fn confirm_quorum(environment: &Environment, seed: &Seed) -> Result<(), Ca
         let connected = peer::connect(environment, &address, &hello()).await;
         (stream, _) = connected.map_err(CallFailure::new)?;
     }
-    body_of(exchange(environment, &mut stream, Kind::ReadIndex, Vec::new()).await?).map(drop)
+    let Some(era) = era else {
+        return body_of(exchange(environment, &mut stream, Kind::ReadIndex, Vec::new()).await?).map(drop);
+    };
+    let end = body_of(exchange(environment, &mut stream, Kind::LogEnd, Vec::new()).await?)?;
+    if Era::of(LogEnd::from_bytes(&end).map_err(CallFailure::new)?.term) < era {
+        return Err(CallFailure::new("a promotion has replaced this leader"));
+    }
+    Ok(())
 }
 
 /// Registers this node through the member `seed` of `cluster`, and returns the assigned id.
@@ -46,6 +58,9 @@ pub async fn register(
     nonce: u64,
 ) -> Result<NodeId, CallFailure> {
     let register = config.registration(nonce);
+    let is_rejoining = standby_join::era(config, environment)
+        .map_err(CallFailure::new)?
+        .is_some();
     let send = async |flags: &[bool], zone: Option<&String>| {
         let (mut stream, welcome) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
         if welcome.cluster != cluster {
@@ -54,6 +69,9 @@ pub async fn register(
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
         zone.into_iter().for_each(|zone| zone.encode(&mut body));
+        if is_rejoining {
+            true.encode(&mut body);
+        }
         exchange(environment, &mut stream, Kind::Join, body).await
     };
     // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces

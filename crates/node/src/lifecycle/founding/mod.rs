@@ -7,6 +7,7 @@
 mod compat;
 mod decision;
 pub(super) mod join;
+pub(super) mod standby_join;
 pub(super) mod survey;
 
 use std::collections::BTreeSet;
@@ -170,7 +171,11 @@ impl Newcomer<'_> {
     }
 
     async fn join(&mut self, members: &[(&Seed, ClusterId)], before: Streaks) -> Result<Outcome, Setback> {
-        let Some((seed, cluster)) = join::with_quorum(self.environment, members).await else {
+        let era = standby_join::era(self.config, self.environment).map_err(Setback::Fail)?;
+        let Some((seed, cluster)) = join::with_quorum(self.environment, members, era).await else {
+            if era.is_some() {
+                return Err(Blocker::NoPromotedLeader.into());
+            }
             let now = self.environment.clock.now();
             let since = *self
                 .streaks

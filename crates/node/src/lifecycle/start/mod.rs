@@ -18,6 +18,7 @@ use store::format::identity::StoredIdentity;
 use store::log::Log;
 use store::streams::StreamReader;
 
+use super::founding::standby_join;
 use super::node::{Config, Node, StartError};
 use super::supervision::{self, STOP_TIME_MAX};
 use crate::apps::module_cache::{CacheLimits, ModuleCache};
@@ -95,11 +96,12 @@ pub fn start(
 
 async fn start_in(
     tasks: TaskGroup,
-    config: Config,
+    mut config: Config,
     environment: Environment,
     backend: Box<OpenBackend>,
     peer_listener: Box<dyn Listener>,
 ) -> Result<Node, StartError> {
+    standby_join::configure(&mut config, &environment)?;
     let (lock, opened) = open::open(&config, &environment, &*backend, &*peer_listener).await?;
     let (identity, lifecycle, stores) = (opened.identity, opened.lifecycle, opened.stores);
 

@@ -15,11 +15,12 @@ use tracing::{info, warn};
 
 use super::repair::Repairs;
 use super::{private, stale_copy_check};
+use crate::lifecycle::founding::standby_join;
 use crate::lifecycle::identity;
 use crate::lifecycle::node::{Config, StartError, Wait};
 use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
 use crate::members::recovery;
-use crate::state::lifecycle::{ExitReason, Lifecycle, unusable};
+use crate::state::lifecycle::{ExitReason, Lifecycle, superseded_refusal, unusable};
 use crate::state::shared_state::SharedState;
 use crate::storage::checkpoint::{self, Plan};
 use crate::storage::repair::{OpenBackend, RepairContext, RepairError};
@@ -115,10 +116,12 @@ pub async fn open(
     let disk = environment.disk.clone();
     let lock = lock(&*disk, &config.data)?;
     reject_replay_copy(config, environment)?;
+    reject_superseded(config, environment)?;
     private::restrict(&*disk, &config.data);
     wait_for_disk_space(config, environment).await;
     sync_data_directory(&*disk, &config.data)?;
     let (mut identity, founding) = identity::load_or_create(config, environment, listener).await?;
+    standby_join::finish(config, environment)?;
     let read = Lifecycle::read(disk, &config.data);
     let (lifecycle, exit_reasons) = read.map_err(|error| StartError::Store(unusable(&error)))?;
     let context = RepairContext {
@@ -138,7 +141,9 @@ pub async fn open(
         },
         &mut identity,
     )
-    .await?;
+    .await;
+    // A repair may have learned of a promotion, whose message differs from that of a removal.
+    let stores = stores.map_err(|error| reject_superseded(config, environment).err().unwrap_or(error))?;
     remove_other_generations(&lifecycle);
     // An installed snapshot can have a higher level than the data that it replaced.
     let level = stores.shared.machine.catalog().cluster.level;
@@ -227,7 +232,18 @@ async fn check_before_serving(
         return Ok(());
     }
     let checked = stale_copy_check::check(environment, listener, identity, catalog, &stores.log, lifecycle).await;
+    reject_superseded(config, environment)?;
     checked.map_err(StartError::store)
+}
+
+fn reject_superseded(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    let refusal = superseded_refusal(&*environment.disk, &config.data).map_err(|error| {
+        StartError::Store(format!(
+            "{error}. The file marks data that a promotion of the standbys has replaced. Move the directory away, export \
+             its entries with `seachange standby lost --after`, and join with an empty directory and --standby"
+        ))
+    })?;
+    refusal.map_or(Ok(()), |reason| Err(StartError::Removed(reason)))
 }
 
 fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdentity) -> Result<(), StartError> {

@@ -13,11 +13,13 @@ use machine::log::codec::Codec;
 use machine::standby::Era;
 use machine::{Catalog, Feature, Index, NodeId, Term};
 use store::format::identity::StoredIdentity;
+use store::format::supersession;
 use store::log::{Log, Vote};
 use tracing::warn;
 
 use crate::limits::STALE_COPY_CHECK_TIMEOUT;
 use crate::peer;
+use crate::peer::dismissal::Dismissed;
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
 use crate::peer::startup_listener::StartupListener;
@@ -43,6 +45,14 @@ const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
 /// Peer addresses of the other members.
 type Addresses = BTreeMap<NodeId, String>;
 
+/// The starting node, as the caller of the other members.
+#[derive(Clone, Copy)]
+struct Caller<'a> {
+    environment: &'a Environment,
+    identity: &'a StoredIdentity,
+    lifecycle: &'a Lifecycle,
+}
+
 /// The responses of the other members so far.
 #[derive(Default)]
 struct Reports {
@@ -59,7 +69,7 @@ struct Reports {
 /// Restores the term from the other members, and suspends voting if the log has lost acknowledged entries.
 ///
 /// If the data directory is an older copy, this waits until the current term is established, because the member that
-/// revealed the loss may itself be a deposed leader.
+/// revealed the loss may itself be a deposed leader. If a member reports a promotion, the directory is marked as superseded.
 ///
 /// # Errors
 /// The disk failed.
@@ -78,10 +88,18 @@ pub async fn check(
     let marker = lifecycle.data().join(TERM_UNCERTAIN_FILE);
     let disk_error = |error| StorageError::file(&marker, error);
     let mut reports = Reports::default();
+    let caller = Caller {
+        environment,
+        identity,
+        lifecycle,
+    };
     let gathering = async {
         let mut warned = false;
         loop {
-            reports.query_members(environment, identity, &members).await;
+            reports.query_members(caller, &members).await;
+            if supersession::is_marked(disk, lifecycle.data()).map_err(disk_error)? {
+                return Ok(false);
+            }
             // Followers do not track a leader's log, but a leader saves its term first, so a lost term reveals a copy.
             let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
             let acknowledged = forgotten.map_or(reports.acknowledged, |(_, index)| {
@@ -102,7 +120,7 @@ pub async fn check(
             if !disk.exists(&marker).map_err(disk_error)? {
                 return Ok::<bool, CheckError>(false);
             }
-            if reports.terms.len() == members.len() || reports.query_leader(environment, identity, &members).await {
+            if reports.terms.len() == members.len() || reports.query_leader(caller, &members).await {
                 return Ok(true);
             }
             if !std::mem::replace(&mut warned, true) {
@@ -148,30 +166,25 @@ fn other_members(catalog: &Catalog, lifecycle: &Lifecycle, own: NodeId) -> Addre
 }
 
 impl Reports {
-    async fn query_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
-        let requests = members.values().map(|address| report(environment, address, identity));
+    async fn query_members(&mut self, caller: Caller<'_>, members: &Addresses) {
+        let requests = members.values().map(|address| report(caller, address));
         for (node, (acknowledged, probed)) in members.keys().zip(join_all(requests).await) {
             self.acknowledged = self.acknowledged.max(acknowledged.unwrap_or_default());
             let Some(probed) = probed else { continue };
             self.terms.insert(*node, probed.term);
-            if probed.leader == Some(identity.node) {
+            if probed.leader == Some(caller.identity.node) {
                 self.led = self.led.max(Some((probed.term, probed.last)));
             }
         }
     }
 
     /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
-    async fn query_leader(
-        &mut self,
-        environment: &Environment,
-        identity: &StoredIdentity,
-        members: &Addresses,
-    ) -> bool {
+    async fn query_leader(&mut self, caller: Caller<'_>, members: &Addresses) -> bool {
         let requests = members.values().map(|address| async move {
-            let leader = call(environment, address, identity, Kind::LeaderAddress, Vec::new()).await;
+            let leader = call(caller, address, Kind::LeaderAddress, Vec::new()).await;
             let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());
             let leader = leader.as_ref().unwrap_or(address);
-            let log_end = call(environment, leader, identity, Kind::LogEnd, Vec::new()).await?;
+            let log_end = call(caller, leader, Kind::LogEnd, Vec::new()).await?;
             Some(LogEnd::from_bytes(&log_end).ok()?.term)
         });
         self.confirmed = join_all(requests).await.into_iter().flatten().max();
@@ -193,37 +206,39 @@ fn adopt_term(log: &Log, term: Term) -> Result<(), CheckError> {
 }
 
 /// Returns the last entry that a member knows this node to have acknowledged, and that member's term.
-async fn report(
-    environment: &Environment,
-    address: &str,
-    identity: &StoredIdentity,
-) -> (Option<Index>, Option<raft::Probed>) {
+async fn report(caller: Caller<'_>, address: &str) -> (Option<Index>, Option<raft::Probed>) {
+    let identity = caller.identity;
     let acknowledged = async {
         // Release 0.1.0 does not know this request.
         if identity.level < Feature::Members.level() {
             return None;
         }
         let request = identity.node.to_bytes();
-        let response = call(environment, address, identity, Kind::LastStored, request).await?;
+        let response = call(caller, address, Kind::LastStored, request).await?;
         Index::from_bytes(&response).ok()
     };
     let term = async {
         let probe = raft::term_probe(identity.node);
-        raft::probed(&call(environment, address, identity, Kind::PreVote, probe).await?)
+        raft::probed(&call(caller, address, Kind::PreVote, probe).await?)
     };
     join(acknowledged, term).await
 }
 
-async fn call(
-    environment: &Environment,
-    address: &str,
-    identity: &StoredIdentity,
-    kind: Kind,
-    body: Vec<u8>,
-) -> Option<bytes::Bytes> {
+async fn call(caller: Caller<'_>, address: &str, kind: Kind, body: Vec<u8>) -> Option<bytes::Bytes> {
+    let Caller {
+        environment,
+        identity,
+        lifecycle,
+    } = caller;
     let exchange = async {
         let hello = Hello::new(identity.cluster, identity.node);
-        let (mut stream, _) = peer::connect(environment, address, &hello).await.ok()?;
+        let connected = peer::connect(environment, address, &hello).await;
+        let dismissed = connected.as_ref().err().and_then(Dismissed::of);
+        let dismissed = dismissed.filter(|dismissed| dismissed.binds(lifecycle.promises().era()));
+        if let Some(notice) = dismissed.and_then(|dismissed| dismissed.supersession) {
+            lifecycle.superseded(&notice);
+        }
+        let (mut stream, _) = connected.ok()?;
         let response = frames::exchange(&mut stream, Frame::new(kind, 1, body)).await.ok()??;
         (response.kind == Kind::Response).then_some(response.body)
     };

@@ -237,6 +237,7 @@ fn collect_boxed<'a>(
     accepts_damage: bool,
 ) -> BoxFuture<'a, Result<Survivor, RecoveryError>> {
     Box::pin(async move {
+        reject_superseded(environment, data)?;
         let directory = DataDirectory::open(environment, backend, data, accepts_damage).await?;
         let survivor = summarize(&directory);
         directory.log.shutdown().await;
@@ -309,6 +310,7 @@ fn recover_boxed<'a>(
     voters: &'a BTreeSet<NodeId>,
 ) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
     Box::pin(async move {
+        reject_superseded(environment, data)?;
         let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
         let recovered = if directory.identity.cluster == planned.cluster {
             match extension::is_recorded(environment, data, &directory, planned) {
@@ -329,6 +331,17 @@ fn recover_boxed<'a>(
         cancel_repairs(environment, data).map_err(RecoveryError::Interrupted)?;
         Ok(recovery)
     })
+}
+
+fn reject_superseded(environment: &Environment, data: &Path) -> Result<(), RecoveryError> {
+    if !store::format::supersession::is_marked(&*environment.disk, data).unwrap_or(false) {
+        return Ok(());
+    }
+    Err(RecoveryError::Rejected(
+        "a promotion of the standbys has replaced its history. To serve its data as a separate cluster, use `seachange \
+         restore --from`"
+            .to_owned(),
+    ))
 }
 
 /// Removes everything that would make the survivor wait for other members, because its history is now the cluster's.

@@ -1,6 +1,7 @@
 //! The node's lifecycle: its persistent local metadata, and how it stops or restarts when it cannot continue.
 
 mod compat;
+mod superseded;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,12 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use environment::Disk;
 use environment::channel::mpsc;
-use machine::standby::Supersession;
 use machine::{Index, NodeId};
 use parking_lot::Mutex;
 use store::format::metadata::{self, NodeMetadata, Repair};
 use tracing::{error, info};
 
+pub use self::superseded::superseded_refusal;
 use super::promises::Promises;
 use crate::limits::DISK_START_BYTES_MIN;
 
@@ -30,7 +31,7 @@ pub enum RebuildError {
     InUse(PathBuf),
     #[error("{}: {}", .0.display(), .1)]
     Disk(PathBuf, std::io::Error),
-    /// The identity or the metadata cannot be read.
+    /// The identity or the metadata cannot be read, or the directory is superseded.
     #[error("{0}")]
     Unusable(String),
     #[error("the node in {} knows no other member to rebuild from: restore a backup (seachange restore)", .0.display())]
@@ -183,6 +184,10 @@ impl Lifecycle {
     /// Reports that the node has diverged from the others. Deletes its snapshots, which cannot be trusted either, and
     /// requests a rebuild.
     pub fn diverged(&self, reason: &str) {
+        // A superseded node is already stopping, and needs its snapshots to export the lost entries.
+        if store::format::supersession::is_marked(&*self.0.disk, &self.0.data).unwrap_or(false) {
+            return;
+        }
         let snapshots = self.0.data.join("snapshots");
         // The removal must be durable before the rebuild request is recorded. Otherwise the rebuild could start from a
         // diverged snapshot.
@@ -248,11 +253,6 @@ impl Lifecycle {
     /// Stops the node because it was removed from the cluster.
     pub fn removed(&self, reason: &str) {
         self.end(ExitReason::Removed(removal(reason, &self.0.data)));
-    }
-
-    /// Stops the node because a promotion of the standbys has replaced its history.
-    pub fn superseded(&self, notice: &Supersession) {
-        self.removed(&notice.reason());
     }
 
     /// Reports a fatal error. If the disk is full, that is assumed to be the cause, and the node restarts when space is
@@ -367,6 +367,9 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
         std::io::ErrorKind::WouldBlock => RebuildError::InUse(data.to_owned()),
         _ => RebuildError::Disk(data.to_owned(), error),
     })?;
+    if let Some(reason) = superseded_refusal(&**disk, data)? {
+        return Err(RebuildError::Unusable(reason));
+    }
     let mut metadata = metadata::read(&**disk, data).map_err(unreadable)?;
     if !knows_others(&metadata, identity.node) {
         return Err(RebuildError::NoOtherMember(data.to_owned()));

@@ -1,5 +1,6 @@
 //! `seachange standby`: shows the standbys, and makes them the voters.
 
+mod lost;
 mod promote;
 pub mod status;
 mod switch;
@@ -24,6 +25,8 @@ pub enum Command {
     #[command(after_help = "Example:\n  seachange standby promote --at west-1:7070 --dry-run\n  \
         seachange standby promote --at west-1:7070 --destroyed east")]
     Promote(promote::Arguments),
+    /// Export the commands of a stopped node that a promotion or a recovery has lost
+    Lost(lost::Arguments),
 }
 
 impl Command {
@@ -36,6 +39,7 @@ impl Command {
             Command::Status(cluster) => status::run(&cluster, &environment).await,
             Command::Switch(arguments) => arguments.run(&environment).await,
             Command::Promote(arguments) => arguments.run(&environment).await,
+            Command::Lost(arguments) => arguments.run(environment).await,
         }
     }
 }

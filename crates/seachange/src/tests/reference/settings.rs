@@ -10,7 +10,7 @@ const NODE_SECTIONS: &Sections = &[
     ("network", "http peer kafka advertise- allowed-hosts drain-delay"),
     (
         "membership",
-        "join bootstrap reuse-removed learner leave zone keep-removed-hours",
+        "join bootstrap reuse-removed rejoin learner leave zone keep-removed-hours",
     ),
     (
         "security",

@@ -502,6 +502,7 @@ mod tests {
     fn conclusion(proofs: Vec<Proof>) -> Option<String> {
         let mut tally = Tally::default();
         tally.record_step(&Step {
+            decision: None,
             index: Index(9),
             time: TimeMs(1),
             payload: Bytes::new(),
