@@ -243,6 +243,12 @@ impl Fleet {
         Some(())
     }
 
+    /// Passes `--rejoin` to a node, from its next start on.
+    pub fn set_rejoin(&mut self, number: Number) -> Option<()> {
+        self.machine_mut(number)
+            .map(|machine| machine.options.founding.rejoin = true)
+    }
+
     /// Returns the machine with the given number.
     #[must_use]
     pub fn machine(&self, number: Number) -> Option<&Machine> {

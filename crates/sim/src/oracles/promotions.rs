@@ -195,12 +195,20 @@ impl Promotions {
             }
         }
         for (number, sent) in responses.served.drain(..) {
-            if self.is_bounded && self.superseded.get(&number).is_some_and(|since| sent > *since) {
+            let is_bounded = self.is_bounded && !self.may_dismiss;
+            if is_bounded && self.superseded.get(&number).is_some_and(|since| sent > *since) {
                 let what = format!("node {number} acknowledged a write that was sent after the promotion's commit");
                 return Err((BOUND, what));
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a superseded machine now serves as another member, which `--rejoin` does without an exit.
+    pub fn note_new_identity(&mut self, number: Number, node: NodeId) -> bool {
+        let mut promotions = self.committed.iter();
+        !promotions.any(|promotion| promotion.recovery.dead.contains(&node))
+            && self.superseded.remove(&number).is_some()
     }
 
     /// Checks a member that has exited because it was removed.

@@ -64,6 +64,7 @@ pub(super) fn plan(seed: u64) -> Script {
         at += SECOND;
     }
     let (first, second) = if is_switched { (&east, &west) } else { (&west, &east) };
+    plan.draw_bound();
     plan.draw_disaster(at, first);
     for _ in 0..plan.rng.below(4) {
         let (kind, at) = (FAULTS[plan.rng.index(FAULTS.len())], plan.rng.below(length));
@@ -112,6 +113,7 @@ pub(super) fn add_to(mut script: Script) -> Script {
         plan.draw_switchover(at);
     }
     if has_outage {
+        plan.draw_bound();
         let at = plan.rng.between(SECOND, length - SECOND);
         plan.draw_lag(at, &Vec::from_iter(first..=last));
         let outage = [StandbyAction::LoseRegion, StandbyAction::CutRegion(None)][plan.rng.index(2)];
@@ -152,6 +154,13 @@ impl Plan {
         let actions = self.actions.into_iter();
         let delayed = actions.map(|(at, action)| Statement::Now(Action::After(at, Box::new(action))));
         delayed.chain([Statement::Wait(self.length)])
+    }
+
+    fn draw_bound(&mut self) {
+        if self.rng.per_mille(250) {
+            let bound_ms = self.rng.between(500, 4000);
+            self.push(0, Action::Set("standby-lag-max-ms".to_owned(), bound_ms));
+        }
     }
 
     fn draw_switchover(&mut self, at: Nanos) {

@@ -80,6 +80,12 @@ impl Run {
             oracle.commit(promotion, &self.fleet, &mut self.durability, self.world.now());
         }
         oracle.check_node(machine, &log)?;
+        if machine
+            .status()
+            .is_some_and(|status| oracle.note_new_identity(number, status.node))
+        {
+            self.release_from_outage(number);
+        }
         if is_committed {
             self.triggers.fire(Event::Promoted, || Some(number));
             self.follow_promotion();
@@ -128,7 +134,7 @@ impl Run {
         promotions.any(|promotion| Era::of(term) < promotion.era && last > promotion.recovery.committed)
     }
 
-    /// Checks a node that has exited because it was removed, and lets it join again with an empty disk.
+    /// Checks a node that has exited because it was removed, and lets it join again, with `--rejoin` or an empty disk.
     pub(super) fn rejoin(&mut self, number: Number) -> Result<(), Finding> {
         let Some(machine) = self.fleet.machine(number) else {
             return Ok(());
@@ -138,8 +144,12 @@ impl Run {
         self.standbys.oracle.check_removal(number, node, &reason)?;
         let disk = machine.offline_disk();
         machine.disk.heal();
-        let wiped = disk.remove_dir_all(&data()).and_then(|()| disk.sync_dir("/".as_ref()));
-        wiped.map_err(|error| ("set-up", error.to_string()))?;
+        if reason.contains("--rejoin") && !number.is_multiple_of(3) {
+            self.fleet.set_rejoin(number);
+        } else {
+            let wiped = disk.remove_dir_all(&data()).and_then(|()| disk.sync_dir("/".as_ref()));
+            wiped.map_err(|error| ("set-up", error.to_string()))?;
+        }
         self.release_from_outage(number);
         self.update_join(number);
         self.to_start.push((self.world.now() + RESTART_DELAY, number));
