@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use client::wire::PromotionReport;
 use machine::standby::{Era, Promotion};
-use machine::{Catalog, Index, NodeId, Offset, Setting, Subject, Term};
+use machine::{AUDIT_STREAM, Catalog, Index, NodeId, Offset, Setting, Subject, Term};
 use store::log::Log;
 
 use super::durability::Durability;
@@ -47,7 +47,7 @@ struct State {
 #[derive(Default)]
 pub struct Promotions {
     /// The promotions that any log has had.
-    appended: BTreeMap<Era, Promotion>,
+    pub appended: BTreeMap<Era, Promotion>,
     /// The promotions that are committed, oldest first.
     pub committed: Vec<Promotion>,
     /// The running members that a committed promotion has removed, each with the time of that commit.
@@ -149,7 +149,7 @@ impl Promotions {
         let Some(position) = position.filter(|position| !self.states.contains_key(position)) else {
             return Ok(());
         };
-        let streams = cluster.streams().into_iter();
+        let streams = cluster.streams().into_iter().filter(|(name, _)| name != AUDIT_STREAM);
         let state = State {
             catalog: cluster.catalog(),
             stream_ends: streams.map(|(name, stream)| (name, stream.end)).collect(),

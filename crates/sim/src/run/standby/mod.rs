@@ -124,13 +124,13 @@ impl Run {
         Ok(())
     }
 
-    /// Returns whether a node may have committed entries that a promotion has discarded.
+    /// Returns whether a node may have committed entries that a promotion discards.
     pub(super) fn may_have_diverged(&mut self, number: Number) -> bool {
         let Some(machine) = self.fleet.machine(number) else {
             return false;
         };
         let (term, last) = self.durability.log(machine).rank();
-        let mut promotions = self.standbys.oracle.committed.iter();
+        let mut promotions = self.standbys.oracle.appended.values();
         promotions.any(|promotion| Era::of(term) < promotion.era && last > promotion.recovery.committed)
     }
 

@@ -19,7 +19,7 @@ const WRITER: Host = Host(80);
 const WRITES: usize = 100;
 const WRITE_PAUSE: Duration = Duration::from_millis(150);
 const WRITE_DEADLINE: Duration = Duration::from_secs(1);
-const REQUEST_DEADLINE: Duration = Duration::from_secs(20);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// The state that the operator's tasks share with the run.
@@ -68,9 +68,12 @@ impl Run {
         }
         let round = is_due.then(|| requests.lock().round)?;
         self.operate(async move {
-            while requests.lock().round == round {
-                let number = standbys[environment.chance.next_u64() as usize % standbys.len()];
-                request_promotion(&environment, number, &zone, &requests).await?;
+            let first = environment.chance.next_u64() as usize % standbys.len();
+            for number in standbys.iter().cycle().skip(first) {
+                if requests.lock().round != round {
+                    break;
+                }
+                request_promotion(&environment, *number, &zone, &requests).await?;
                 environment.sleep(RETRY_PAUSE).await;
             }
             Ok(())
