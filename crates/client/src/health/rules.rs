@@ -41,7 +41,9 @@ pub(super) fn problems(
         // A cluster-wide problem is reported once, and not again as the reason why each member is not ready.
         let lacks_only_leader = |readiness| lacks_only_leader(readiness, record.drained);
         let repeats = |reason: &String| reported.keys().any(|problem| compat::is_caused_by(reason, problem));
+        let lags = |readiness: &Readiness| readiness.code == Some(HealthCode::MemberLagging);
         let is_explained = member.not_ready.as_ref().is_some_and(repeats)
+            || (member.refuses.is_some() && observed.readiness.as_ref().is_some_and(lags))
             || (overview.leader.is_none() && observed.readiness.as_ref().is_some_and(lacks_only_leader));
         let metrics = metrics.get(position);
         let problems = [
@@ -160,12 +162,11 @@ fn availability(
 /// Reports that the followers' disks block commands. A full leader has its own finding.
 fn full_quorum(overview: &ClusterOverview) -> Option<HealthFinding> {
     let leader = overview.members.iter().find(|it| Some(it.node) == overview.leader)?;
-    let full = overview
-        .members
-        .iter()
-        .filter(|it| it.voter && it.refuses.is_some())
-        .count() as u64;
-    let is_blocked = leader.refuses.is_none() && full > overview.may_fail?;
+    let voters = || overview.members.iter().filter(|it| it.voter);
+    // A full voter may also be unready, because it receives no entries.
+    let able = voters().filter(|it| it.reachable && it.not_ready.is_none() && it.refuses.is_none());
+    let lacks_quorum = overview.may_fail.is_some() && able.count() * 2 <= voters().count();
+    let is_blocked = leader.refuses.is_none() && lacks_quorum && voters().any(|it| it.refuses.is_some());
     is_blocked.then(|| {
         HealthFinding::new(
             HealthCode::DiskFull,

@@ -424,7 +424,7 @@ fn guide_lists_every_code_with_its_severity() {
     // `Unrecognised` keeps its released number, so newer codes follow it.
     codes.push(Unrecognised as usize);
     codes.sort_unstable();
-    assert_eq!(codes, (0..=LeaderDisplaced as usize).collect::<Vec<_>>());
+    assert_eq!(codes, (0..=StandbyBoundIneffective as usize).collect::<Vec<_>>());
 }
 
 #[test]
@@ -454,4 +454,21 @@ fn only_ready_voters_protect_against_a_zone_loss() {
         stop(&mut it.members[3]);
     };
     assert_eq!(zones(loses_learner), Some((1, String::new())));
+}
+
+#[test]
+fn full_unready_voter_is_counted_once() {
+    let findings = |full: usize| {
+        check(|it| {
+            for member in &mut it.members[1..=full] {
+                member.status.as_mut().unwrap().refuses = Some("why".into());
+                member.readiness = readiness(Some("it lags"), Some(true), Some(MemberLagging));
+            }
+        })
+    };
+    assert_eq!(findings(1), [(DiskFull, Some(2))]);
+    assert_eq!(
+        findings(2),
+        [(DiskFull, Some(2)), (DiskFull, Some(3)), (DiskFull, None)]
+    );
 }

@@ -207,13 +207,13 @@ pub enum HealthCode {
     /// The leader is outside its preferred zones because of a requested transfer, a drain or a rolling restart.
     LeaderDisplaced = 67,
     /// A standby is far behind the leader.
-    StandbyLagging = 70,
+    StandbyLagging = 68,
     /// A standby could not take over.
-    StandbyNotReady = 71,
+    StandbyNotReady = 69,
     /// The leader has suspended service, because the standbys lag by more than `standby-lag-max-ms`.
-    StandbyLagExceeded = 72,
+    StandbyLagExceeded = 70,
     /// `standby-lag-max-ms` is set, but the cluster has no standby that could be promoted.
-    StandbyBoundIneffective = 73,
+    StandbyBoundIneffective = 71,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
