@@ -96,6 +96,12 @@ const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach
      switch --from OTHER` at the cluster that should serve";
 const LEADER_REMEDY: &str = "commands are blocked until a majority of the voters are running and can reach each other; if most voters \
      are permanently lost, use `seachange recover` to continue from a survivor";
+const SUCCESSOR_REMEDY: &str = "start the successor, or run `seachange migrate reopen` if it is permanently lost";
+const CHANGE_REMEDY: &str = "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md";
+const TIMERS_REMEDY: &str = "see the errors with `seachange app timers failed APP`, then deploy a fix, or run `seachange app timers \
+     retry` or `cancel`";
+const CA_REMEDY: &str =
+    "rotate the CA, or run `seachange tls distrust` if it is unused; see docs/guides/certificates.md";
 const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
 const KEYS_REMEDY: &str = "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
@@ -121,9 +127,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::DuplicateNode => "stop the copy immediately, and see docs/runbooks/duplicate-node.md",
         C::OwnershipUnresolved => "follow the instructions in the cause, and see docs/guides/reverting-a-migration.md",
         C::MigrationBlocked => "fix the row or the migration's program, and run `seachange migrate resume`",
-        C::SuccessorUnavailable | C::ForwardingFailed => {
-            "start the successor, or run `seachange migrate reopen` if it is permanently lost"
-        }
+        C::SuccessorUnavailable | C::ForwardingFailed => SUCCESSOR_REMEDY,
         C::CutoverIncomplete => CUTOVER_REMEDY,
         C::MigrationStalled
         | C::MigrationLagging
@@ -133,9 +137,7 @@ fn remedy(code: HealthCode) -> &'static str {
         | C::FinalizeIncomplete => "follow the instructions in the cause, and see docs/runbooks/stuck-migration.md",
         C::KafkaLimitReached => "delete unused groups, and see the limits in docs/reference/kafka-protocol.md",
         C::SplitBrain => "stop one of the clusters immediately, and see docs/runbooks/split-brain.md",
-        C::ChangeBlocked | C::ChangeWaiting => {
-            "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md"
-        }
+        C::ChangeBlocked | C::ChangeWaiting => CHANGE_REMEDY,
         C::ClusterPaused => "check its data, then run `seachange resume`",
         C::BackupLagging | C::BackupRetrying | C::BackupSnapshotOverdue | C::BackupLoss => BACKUP_REMEDY,
         C::BackupGap | C::BackupDamaged => "`seachange backup verify` shows the entries that can be restored",
@@ -159,10 +161,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
-        C::TimersFailed => {
-            "see the errors with `seachange app timers failed APP`, then deploy a fix, or run `seachange app timers \
-             retry` or `cancel`"
-        }
+        C::TimersFailed => TIMERS_REMEDY,
         C::PeerUnreachable | C::SlowNetwork => "check the network between the nodes",
         C::SlowFsync => "check for other load on the disk, or use a faster one",
         C::SlowApply => "check for CPU starvation and for expensive commands",
@@ -170,9 +169,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::LogTimeAhead => "no action is needed except to keep the clocks synchronized (NTP)",
         C::LevelFault => "upgrade all members and raise the level; `seachange level` shows what prevents that",
         C::CertificateExpiring => "renew it; see docs/guides/certificates.md",
-        C::CaExpiring => {
-            "rotate the CA, or run `seachange tls distrust` if it is unused; see docs/guides/certificates.md"
-        }
+        C::CaExpiring => CA_REMEDY,
         C::TokenExpiring => TOKEN_REMEDY,
         C::JwtKeysMissing => "the node's log has the reason; if it is the leader, transfer the leadership",
         C::TlsQuietPeriod => "the minute starts again whenever such a client connects",

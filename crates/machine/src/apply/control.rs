@@ -46,12 +46,10 @@ impl Machine {
             Body::RequestBackup(_) => Decision::Done { index },
             Body::ResumeCommands => self.resume_requests(index),
             Body::RaiseLevel(level) => self.raise_level(index, with_all_members(level), &*world.txn)?,
-            Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
-            Body::ReconcileMembers(plan) => crate::members::reconcile(self.catalog_mut(), (index, time), plan),
+            Body::PlanMembers(_) | Body::ReconcileMembers(_) => self.change_voters(index, body)?,
+            Body::Recover(_) | Body::PromoteStandbys(_) => self.change_voters(index, body)?,
             Body::SetLeaderZones(zones) => crate::topology::set_leader_zones(self.catalog_mut(), index, zones),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
-            Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
-            Body::PromoteStandbys(how) => crate::members::promote_standbys(self.catalog_mut(), index, time, how),
             Body::RaiseWithout(requested) => self.raise_level(index, requested, &*world.txn)?,
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
@@ -88,6 +86,17 @@ impl Machine {
             Body::ImportRows(_) | Body::ImportEvents(_) => self.apply_between_clusters(index, body, world)?,
             Body::ControlJournal(_) | Body::Replicate(_) => self.apply_between_clusters(index, body, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
+        })
+    }
+
+    fn change_voters(&mut self, index: Index, body: Body) -> Result<Decision, Stop> {
+        let time = self.position.time;
+        Ok(match body {
+            Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
+            Body::ReconcileMembers(plan) => crate::members::reconcile(self.catalog_mut(), (index, time), plan),
+            Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
+            Body::PromoteStandbys(how) => crate::members::promote_standbys(self.catalog_mut(), index, time, how),
+            other => misrouted(&other)?,
         })
     }
 

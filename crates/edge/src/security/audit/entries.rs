@@ -95,13 +95,11 @@ impl Operation {
         let (application, table) = (name("{app}"), name("{table}"));
         let change = route.value("{change}").parse().ok().map(ChangeId);
         let setting = |value| Setting::named(route.value("{name}")).map(|setting| ChangeSetting { setting, value });
+        let on = self == Operation::EnableFeed;
         Some(match self {
             // These entries are exactly the requested operation, because the audit stream shows all of their fields.
             Operation::ChangeTls => security_plan(catalog, parse(body, "").ok()?)?,
-            Operation::DisableFeed | Operation::EnableFeed => {
-                let on = self == Operation::EnableFeed;
-                Body::SwitchFeed(SwitchFeed { application, table, on })
-            }
+            Operation::DisableFeed | Operation::EnableFeed => Body::SwitchFeed(SwitchFeed { application, table, on }),
             Operation::PurgeApplication => Body::PurgeApplication(PurgeApplication { application }),
             Operation::PurgeRemainders => remainders::purge_entry(application, body).ok()?,
             Operation::PurgeTable => Body::PurgeTable(PurgeTable { application, table }),

@@ -64,6 +64,7 @@ impl Body {
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
             Body::Genesis(_) | Body::Requests(_) | Body::RequestsBy(_) | Body::Tick => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
+            Body::PlanMembers(_) | Body::ReconcileMembers(_) | Body::SetLeaderZones(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) => Action::to(Right::Operate),
             Body::ImportKafka(request) => Action::to(request.required_right()),
@@ -89,9 +90,6 @@ impl Body {
             | Body::DropModule(_)
             | Body::RaiseWithout(_)
             | Body::ChangeSetting(_)
-            | Body::PlanMembers(_)
-            | Body::ReconcileMembers(_)
-            | Body::SetLeaderZones(_)
             | Body::UpdateMember(_)
             | Body::Recover(_)
             | Body::PlanMigration(_)
