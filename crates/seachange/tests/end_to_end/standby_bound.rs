@@ -45,12 +45,15 @@ async fn administrator_ends_a_suspension() {
     line.line = CommandLine::at(cluster.nodes()[follower].http().to_owned());
     let remedy = format!("settings unset {BOUND}");
     let write = ["settings", "set", "remove-dead-seconds", "1h"];
-    line.fails(&[&write[..], &["--timeout", "1s"]].concat(), &remedy);
+    // The client retries until its timeout, which can interrupt an attempt.
+    let error = || line.run(&[&write[..], &["--timeout", "1s"]].concat()).err;
+    until(&environment, "the rejection", || error().contains(&remedy)).await;
     assert_mentions(&line.run(&["status"]).out, &[&remedy]);
     line.ok(&["settings", "unset", BOUND]);
     line.ok(&write);
 
     // An absent standby does not prevent a rolling restart.
-    line.ok(&["roll", "--dry-run", "--allow-outage"]);
+    let steps = line.ok(&["roll", "--dry-run", "--allow-outage"]);
+    assert_mentions(&steps, &["skipping the standby c"]);
     cluster.stop().await;
 }

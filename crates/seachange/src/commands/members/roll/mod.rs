@@ -162,13 +162,7 @@ impl Roll {
         let mut pending = BTreeMap::new();
         let status = self.wait_until_healthy().await?;
         for member in status.members.clone() {
-            if status.is_standby(member.node) && self.process_of(&member).await.is_none() {
-                let step = json!({"node": member.node, "name": member.name, "skipped": true});
-                let text = format!(
-                    "skipping the standby {}, which is unreachable: restart it when it returns",
-                    member.name
-                );
-                self.arguments.cluster.print(&step, text)?;
+            if self.skips(&member, &status).await? {
                 self.skipped.insert(member.node);
             } else if self.needs_restart(&member, &self.wait_for_process(&member, 0).await?) {
                 pending.insert(member.node, member.name);
@@ -194,6 +188,18 @@ impl Roll {
                 .check_restart(&member.name, &before.version, &after.version)?;
             pending.remove(&member.node);
         }
+    }
+
+    /// Returns whether a member is an unreachable standby, and says so.
+    async fn skips(&self, member: &Member, status: &NodeStatus) -> anyhow::Result<bool> {
+        if !status.is_standby(member.node) || self.process_of(member).await.is_some() {
+            return Ok(false);
+        }
+        let name = &member.name;
+        let step = json!({"node": member.node, "name": name, "skipped": true});
+        let text = format!("skipping the standby {name}, which is unreachable: restart it when it returns");
+        self.arguments.cluster.print(&step, text)?;
+        Ok(true)
     }
 
     fn needs_restart(&self, member: &Member, process: &Process) -> bool {
@@ -251,6 +257,9 @@ impl Roll {
         let mut members = status.members.clone();
         members.sort_by_key(|member| turn(member, &status));
         for member in &members {
+            if self.skips(member, &status).await? {
+                continue;
+            }
             if self
                 .process_of(member)
                 .await
