@@ -104,6 +104,10 @@ const CA_REMEDY: &str =
     "rotate the CA, or run `seachange tls distrust` if it is unused; see docs/guides/certificates.md";
 const BACKUP_REMEDY: &str = "see docs/runbooks/failing-backup.md";
 const KEYS_REMEDY: &str = "raise idempotency-key-bytes or, after a migration, set idempotency-keys-paused to 0";
+const STANDBY_LAG_REMEDY: &str =
+    "check the link between the zones and the standby's disk; `seachange doctor` measures both";
+const SUSPENSION_REMEDY: &str =
+    "restore the standbys or their link, or run `seachange settings unset standby-lag-max-ms`";
 const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
 const TOKEN_REMEDY: &str = "find it with `seachange token list`, then create a new one for its principal, or revoke it";
 const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
@@ -151,13 +155,9 @@ fn remedy(code: HealthCode) -> &'static str {
         C::IdempotencyKeysRejected => KEYS_REMEDY,
         C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
         C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
-        C::StandbyLagging => {
-            "check the link between the zones and the standby's disk; `seachange doctor` measures both"
-        }
+        C::StandbyLagging => STANDBY_LAG_REMEDY,
         C::StandbyNotReady => "follow the instructions in the cause; `seachange standby status` shows all standbys",
-        C::StandbyLagExceeded => {
-            "restore the standbys or their link, or run `seachange settings unset standby-lag-max-ms`"
-        }
+        C::StandbyLagExceeded => SUSPENSION_REMEDY,
         C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",

@@ -344,14 +344,8 @@ fn start_handle(
     let metrics = peers.metrics().clone();
     let (group, clocks) = (applying.group.clone(), applying.clocks.clone());
     let loss_bound = LossBound::new(group.clone(), leader.clone(), applied_state.clone());
-    let events = Driver::spawn(
-        environment,
-        group,
-        clocks,
-        applied_state.clone(),
-        metrics.clone(),
-        loss_bound.clone(),
-    );
+    let (state, bound) = (applied_state.clone(), loss_bound.clone());
+    let events = Driver::spawn(environment, group, clocks, state, metrics.clone(), bound);
     let (maintenance, log) = (applying.maintenance.clone(), applying.log.clone());
     Arc::new(Handle {
         node: peers.node(),

@@ -14,7 +14,7 @@ use sim_world::{BucketFault, Host, Link, MILLISECOND, Rng, SimBucket, SimNetwork
 
 use crate::safeguards::planned;
 use crate::simulation::{HOST, Hosts, simulate_hosts};
-use crate::snapshots::purged;
+use crate::snapshots::{eager, purged};
 use crate::world::{Adder, Member, WAIT_TIMEOUT, World, manifest, stop, total};
 
 const BOUND: Duration = Duration::from_secs(1);
@@ -255,17 +255,17 @@ fn switchover_keeps_serving_within_the_bound() {
 #[test]
 fn slow_standby_postpones_no_purge() {
     simulate_hosts(async |hosts| {
-        let mut east = World::new();
-        (east.maintenance.snapshot_log_bytes, east.maintenance.log_keep_entries) = (100_000, 50);
+        let mut east = eager();
         east.maintenance.replay_keep_bytes = 0;
         let regions = Regions::start(east, hosts).await;
-        // The standbys respond in time, but receive only 200 bytes per second.
-        regions.set_link(|link| link.byte_time = 5 * MILLISECOND);
-        let leader = regions.leader();
-        while leader.node.log().bytes_after(machine::Index(0)) < 200_000 {
+        // The standbys respond to each request in time, but need minutes for all of them.
+        regions.set_link(|link| link.byte_time = 3 * MILLISECOND);
+        for _ in 0..500 {
             regions.add().await.unwrap();
+            regions.east.environment.sleep(Duration::from_millis(25)).await;
         }
-        let due = machine::Index(leader.cluster.status().last.0 / 4);
+        let leader = regions.leader();
+        let due = machine::Index(leader.cluster.status().last.0 - 130);
         purged(&regions.east, leader, due).await;
         assert!(regions.standbys.iter().all(|it| it.cluster.status().last < due));
     });
@@ -278,7 +278,16 @@ fn slow_standby_delays_no_upgrade() {
         // With two voters, a learner would be the second node that rehearses.
         let follower = |voter: &Member| voter.cluster.status().role == Role::Follower;
         let position = regions.voters.iter().position(follower).unwrap();
-        stop(regions.voters.remove(position)).await;
+        let removed = regions.voters.remove(position);
+        let plan = PlanMembers {
+            before: removed.cluster.catalog().voters.clone(),
+            voters: regions.voters.iter().map(|voter| voter.cluster.status().node).collect(),
+            degrade: true,
+            ..PlanMembers::default()
+        };
+        regions.east.propose(&regions.voters(), Body::PlanMembers(plan)).await;
+        regions.east.voters(regions.leader(), 2).await;
+        stop(removed).await;
         let safeguards = Safeguards {
             verify_data: true,
             rehearse: Some(RehearsalPlan {
@@ -299,7 +308,9 @@ fn slow_standby_delays_no_upgrade() {
         while catalog().changes[&change].stage != Stage::Switched {
             regions.east.add(&regions.voters(), 0).await;
             regions.east.environment.sleep(Duration::from_millis(100)).await;
-            assert!(regions.east.environment.clock.now() - started < Duration::from_secs(20));
+            let blockers = machine::change::report(&catalog(), change, machine::TimeMs(0)).blockers;
+            let waited = regions.east.environment.clock.now() - started;
+            assert!(waited < Duration::from_secs(20), "{blockers:?}");
         }
     });
 }
