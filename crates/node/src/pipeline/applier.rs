@@ -25,7 +25,7 @@ use crate::limits::{
 };
 use crate::metrics::Metrics;
 use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
-use crate::state::applied_state::{AppliedState, AppliedSummary};
+use crate::state::applied_state::{AppliedState, AppliedSummary, next_offsets};
 use crate::state::pending_digest::PendingDigest;
 use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
@@ -387,7 +387,8 @@ impl Applier {
             CommittedPayload::Machine(payload) => {
                 // Only a promotion is written in the first term of a later era.
                 if term.0 > 0 && term == machine::standby::Era::of(term).first_term() {
-                    *self.applied_state.ends_before_promotion.lock() = machine.streams().clone();
+                    *self.applied_state.ends_before_promotion.lock() =
+                        next_offsets(machine.streams().clone(), machine.kafka());
                 }
                 let payload = payload.clone();
                 let output = self.apply_machine(shared, index, &payload)?;

@@ -97,6 +97,15 @@ impl AppliedSummary {
 /// Members whose id is used by several processes, with the advertised address of each process.
 pub type DuplicateNodes = BTreeMap<NodeId, BTreeSet<String>>;
 
+/// Adds the next offsets of the compacted partitions, which are stored as rows, to those of the streams.
+pub fn next_offsets(
+    streams: impl IntoIterator<Item = (String, machine::Offset)>,
+    kafka: &machine::kafka::State,
+) -> BTreeMap<String, machine::Offset> {
+    let compacted = kafka.extents.iter().map(|(name, extent)| (name.clone(), extent.end));
+    streams.into_iter().chain(compacted).collect()
+}
+
 /// The applied state and related node-local status, shared by all tasks of a node.
 #[derive(Debug, Default)]
 pub struct AppliedState {

@@ -8,6 +8,7 @@ use super::Promoter;
 use super::log_view::LogView;
 use super::messages::StandbyState;
 use super::plan::{Plan, names};
+use crate::state::applied_state::next_offsets;
 
 impl Promoter {
     /// Describes a promotion that is not applied yet.
@@ -20,7 +21,7 @@ impl Promoter {
             format!("{name} does not take part. It becomes a voter if it returns and can follow the new history")
         });
         let excluded = states.iter().filter_map(|state| exclusion(view, state));
-        let ends = self.streams.ends().into_iter().collect();
+        let ends = next_offsets(self.streams.ends(), &self.applied_state.kafka().1);
         PromotionReport {
             epoch: catalog.epoch() + 1,
             source: catalog.node_name(self.group.node()),
@@ -66,7 +67,8 @@ pub(super) fn exclusion(view: &LogView, state: &StandbyState) -> Option<String> 
 
 /// Lists the next offset of every partition of a topic, and of every other stream.
 fn reused_offsets(catalog: &Catalog, ends: &BTreeMap<String, Offset>) -> Vec<ReusedOffset> {
-    let mut others = ends.clone();
+    let mut others = BTreeMap::from_iter(catalog.streams().map(|name| (name.to_owned(), Offset::default())));
+    others.extend(ends.clone());
     let mut offsets = Vec::new();
     for topic in catalog.topics.values() {
         for partition in 0..topic.partitions {
