@@ -124,7 +124,7 @@ impl<'a> Records<'a> {
             .line("call")
             .with("application", &call.route.application)
             .with("key", key)
-            .with("id", call.id.to_string())
+            .with("idempotency_key", call.idempotency_key().to_string())
             .with("endpoint", &call.route.endpoint);
         // The headers are omitted, because an application may put credentials there.
         if let Some(request) = call.request() {
@@ -139,8 +139,7 @@ impl<'a> Records<'a> {
         let line = self
             .line("call_result")
             .with("application", &update.call.application)
-            .with("key", &update.call.key)
-            .with("id", update.call.id.to_string());
+            .with("key", &update.call.key);
         self.lines.push(match result {
             CallResult::Response { response } => {
                 let line = line.with("status", response.status);
