@@ -12,7 +12,7 @@ use super::durability::Durability;
 use super::forks::{is_forced, promotion_of};
 use super::watch::Finding;
 use crate::fleet::{FIRST, Fleet, Machine, Number, data};
-use crate::world::Nanos;
+use crate::world::{Nanos, SECOND};
 
 pub(super) const PROMOTED_STATE: &str = "a promoted state equals the old log's state at one index";
 pub(super) const ONE_HISTORY: &str = "promotions give one history";
@@ -25,6 +25,8 @@ const BOUND: &str = "the bound stops the old region";
 
 /// The kind of log record that holds an entry of the state machine.
 const KIND_MACHINE: u8 = 1;
+/// A time within which no request for a promise times out.
+const PROMPT: Nanos = SECOND;
 const PROMISES_BYTES_MAX: usize = 1 << 16;
 
 /// The responses that the operator has received.
@@ -54,6 +56,8 @@ pub struct Promotions {
     pub superseded: BTreeMap<Number, Nanos>,
     /// Whether the operator has asked the old region to remove the standbys.
     pub may_dismiss: bool,
+    /// The time of each promise of an era to a candidate, and the process that made it.
+    promised: BTreeMap<(Number, Era, NodeId), (Nanos, (u64, u64))>,
     states: BTreeMap<(Index, Term), State>,
     /// Whether the latest promoted state has a bound on the loss.
     is_bounded: bool,
@@ -75,6 +79,11 @@ pub fn durable_promises(machine: &Machine) -> Vec<(Era, NodeId)> {
     text.unwrap_or_default().lines().filter_map(promise).collect()
 }
 
+/// Identifies a machine's process, and its internal restarts.
+fn process(machine: &Machine) -> (u64, u64) {
+    (machine.incarnations, machine.observed.lock().starts)
+}
+
 impl Promotions {
     /// Returns the era of the latest committed promotion.
     #[must_use]
@@ -82,11 +91,38 @@ impl Promotions {
         self.committed.last().map(|promotion| promotion.era).unwrap_or_default()
     }
 
+    /// Returns whether a running node has made a new promise.
+    pub fn note_promise(&mut self, machine: &Machine, now: Nanos) -> bool {
+        // A node records an era that it has entered without a promise with the candidate 0.
+        let last = durable_promises(machine).pop().filter(|(_, candidate)| candidate.0 > 0);
+        let key = last.map(|(era, candidate)| (machine.number, era, candidate));
+        key.is_some_and(|key| *self.promised.entry(key).or_insert((now, process(machine))) == (now, process(machine)))
+    }
+
+    /// Returns whether the candidate must have received a machine's promise, because no timeout or restart intervened.
+    fn is_received(&self, machine: &Machine, promotion: &Promotion, now: Nanos) -> bool {
+        let promise = (promotion.era, promotion.recovery.survivor);
+        let mut all = self
+            .promised
+            .iter()
+            .filter(|((_, era, candidate), _)| (*era, *candidate) == promise);
+        let own = self.promised.get(&(machine.number, promise.0, promise.1));
+        all.all(|(_, (at, _))| now < at + PROMPT)
+            && machine.status().is_some()
+            && own.is_some_and(|(_, maker)| *maker == process(machine))
+    }
+
     /// Returns whether a node's log ends with a new promotion, which it checks against the disks of all standbys.
     ///
     /// # Errors
     /// Fails unless a majority has promised, and has no later log.
-    pub fn check_appended(&mut self, log: &Log, fleet: &Fleet, disks: &mut Durability) -> Result<bool, Finding> {
+    pub fn check_appended(
+        &mut self,
+        log: &Log,
+        fleet: &Fleet,
+        disks: &mut Durability,
+        now: Nanos,
+    ) -> Result<bool, Finding> {
         let is_new = |(_, term): &(Index, Term)| is_forced(*term) && !self.appended.contains_key(&Era::of(*term));
         let Some((last, _)) = log.last().filter(is_new) else {
             return Ok(false);
@@ -99,20 +135,23 @@ impl Promotions {
         };
         let (era, rank) = (promotion.era, (promotion.held_term, promotion.recovery.held));
         let (mut promised, mut later) = (BTreeSet::new(), BTreeSet::new());
+        let mut is_outranked = false;
         for machine in fleet.of_cluster(FIRST) {
             let log = disks.log(machine);
             let node = log.node.filter(|node| promotion.counted.contains(node));
             if durable_promises(machine).contains(&(era, promotion.recovery.survivor)) {
                 promised.extend(node);
                 // A standby that has entered this era or a later one may have extended its log since.
-                later.extend(node.filter(|_| Era::of(log.vote.0) < era && log.rank() > rank));
+                let is_later = Era::of(log.vote.0) < era && log.rank() > rank;
+                later.extend(node.filter(|_| is_later));
+                is_outranked |= is_later && self.is_received(machine, &promotion, now);
             }
         }
         let is_majority = |count: usize| 2 * count > promotion.counted.len();
         if !is_majority(promised.len()) {
             return Err((PROMISES, format!("only {promised:?} have promised {promotion:?}")));
         }
-        if !is_majority(promised.len() - later.len()) {
+        if is_outranked || !is_majority(promised.len() - later.len()) {
             return Err((WINNER, format!("{later:?} have later logs than {promotion:?}")));
         }
         self.appended.insert(era, promotion);

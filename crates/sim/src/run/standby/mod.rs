@@ -72,7 +72,7 @@ impl Run {
             return Ok(());
         };
         let oracle = &mut self.standbys.oracle;
-        if oracle.check_appended(&log, &self.fleet, &mut self.durability)? {
+        if oracle.check_appended(&log, &self.fleet, &mut self.durability, self.world.now())? {
             self.triggers.fire(Event::PromotionAppended, || Some(number));
         }
         let is_committed = committed.is_some();
@@ -112,7 +112,7 @@ impl Run {
             return self.standbys.oracle.check_responses(responses);
         };
         let number = machine.number;
-        if name == "promise" && has_open_promise(machine) {
+        if name == "promise" && self.standbys.oracle.note_promise(machine, self.world.now()) {
             self.triggers.fire(Event::Promised, || Some(number));
         }
         // The operator does what the runbook says.
@@ -226,10 +226,4 @@ impl Run {
             format!("standbys:{}", names(&catalog.cluster.standby.counted)),
         ])
     }
-}
-
-fn has_open_promise(machine: &Machine) -> bool {
-    let entered = machine.status().map(|status| Era::of(status.term));
-    let promised = durable_promises(machine).last().map(|(era, _)| *era);
-    entered.is_some() && promised > entered
 }

@@ -45,9 +45,11 @@ impl Run {
         let leader = self.fleet.leader(FIRST).filter(|_| !self.standbys.has_outage())?;
         let admin = connect(&self.operator_process.environment, leader, REQUEST_DEADLINE).ok()?;
         let requests = self.standbys.requests.clone();
+        let mut request = SwitchoverRequest::default();
+        request.allow_degraded = true;
         requests.lock().switchovers += 1;
         self.operate(async move {
-            let planned = admin.switch_over(&SwitchoverRequest::default()).await;
+            let planned = admin.switch_over(&request).await;
             requests.lock().switchovers -= 1;
             Ok(planned.map(drop)?)
         })
