@@ -89,7 +89,8 @@ enum Success {
 #[derive(Clone, Copy, Default)]
 struct History {
     retries: u32,
-    has_timed_out: bool,
+    /// Whether a node has accepted the request and not responded. On a slow network, a probe would double the setup.
+    has_met_hung_node: bool,
 }
 
 /// The result of one attempt.
@@ -98,7 +99,7 @@ enum Attempt {
     /// The attempt failed, and a retry may succeed.
     Retryable(Error),
     /// The attempt timed out, so the cause is unknown. A retry may succeed.
-    TimedOut(String),
+    TimedOut(Failed),
     /// A write in a session got no response. It may have been applied, and can be retried.
     InDoubt(String),
     Final(RequestError),
@@ -353,7 +354,7 @@ impl Http {
         let (mut history, mut cause, mut doubt) = (History::default(), None, None);
         loop {
             let attempt = self.attempt(request, whole, deadline, history).await;
-            history.has_timed_out |= matches!(attempt, Attempt::TimedOut(_));
+            history.has_met_hung_node |= matches!(&attempt, Attempt::TimedOut(failed) if failed.sent);
             let error = match attempt {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::Final(failed) if failed.error.code().can_differ_between_attempts() => {
@@ -363,7 +364,7 @@ impl Http {
                 Attempt::InDoubt(reason) => Error::OutcomeUnknown(doubt.insert(reason).clone()),
                 Attempt::Retryable(Error::Unavailable(reason)) => Error::Unavailable(cause.insert(reason).clone()),
                 Attempt::Retryable(error) => error,
-                Attempt::TimedOut(last) => Error::Unavailable(match &cause {
+                Attempt::TimedOut(Failed { reason: last, .. }) => Error::Unavailable(match &cause {
                     Some(cause) => format!("{cause}; then {last}"),
                     None => last,
                 }),
@@ -388,7 +389,7 @@ impl Http {
         // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
         // another node. A write also waits until the deadline, and after one node that hangs, its whole region may.
         if is_unconfirmed
-            && (!request.is_read() || history.has_timed_out)
+            && (!request.is_read() || history.has_met_hung_node)
             && let Err(failed) = self.probe(&address, deadline).await
         {
             return self.handle_no_response(request, &address, failed);
@@ -477,7 +478,7 @@ impl Http {
             (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason).into()),
             // An idempotent write is retried, but may have taken effect even if every attempt fails.
             (true, RetryPolicy::Freely) if !request.is_read() => Attempt::InDoubt(failed.reason),
-            _ if failed.timed_out => Attempt::TimedOut(failed.reason),
+            _ if failed.timed_out => Attempt::TimedOut(failed),
             (true, RetryPolicy::Freely) | (false, RetryPolicy::Freely | RetryPolicy::IfNotDone) => {
                 Attempt::Retryable(Error::Unavailable(failed.reason))
             }
