@@ -29,20 +29,18 @@ fn files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 /// Starts a standby in the zone `west`, and waits until it can be promoted.
-async fn add_standby(voter: &Node, standby: &mut Node) {
-    standby.start(program(), &["--join", &voter.peer, "--standby", "--zone", "west"]);
-    let line = CommandLine::at(voter.http.clone());
+async fn add_standby(voter: &Node, standby: &mut Node, flags: &[&str]) {
+    let role = ["--join", &voter.peer, "--standby", "--zone", "west"];
+    standby.start(program(), &[flags, &role[..]].concat());
     standby.until_ready().await;
-    let can_switch = async || (line.run(&["standby", "switch", "--dry-run"]).code == 0).then_some(());
-    voter.until(can_switch).await;
     voter
         .until(async || voter.log().contains("counting the standby").then_some(()))
         .await;
     CommandLine::at(standby.http.clone()).read_index();
 }
 
-async fn promote(standby: &mut Node, destroyed: &str) {
-    standby.start(program(), &[]);
+async fn promote(standby: &mut Node, destroyed: &str, flags: &[&str]) {
+    standby.start(program(), flags);
     let line = CommandLine::at(standby.http.clone());
     let promote = async || (line.run(&["standby", "promote", "--destroyed", destroyed]).code == 0).then_some(());
     standby.until(promote).await;
@@ -86,14 +84,8 @@ async fn superseded_node_exports_and_rejoins() {
     let [mut a, mut b] = ["a", "b"].map(Node::new);
     let receiver = Receiver::start(|_, _| None).await;
     let (endpoints, data) = (receiver.endpoints_file("caller"), a.data().display().to_string());
-    let flags = [
-        "--zone",
-        "east",
-        "--keep-removed-hours",
-        "0",
-        "--endpoints-file",
-        &endpoints,
-    ];
+    let calls = ["--endpoints-file", &endpoints];
+    let flags = [&calls[..], &["--zone", "east", "--keep-removed-hours", "0"]].concat();
     a.start(program(), &flags);
     a.until_ready().await;
     let line = CommandLine::at(a.http.clone());
@@ -102,7 +94,7 @@ async fn superseded_node_exports_and_rejoins() {
     let client = client_at(&[a.http.clone(), b.http.clone()], &real::environment()).unwrap();
     let open = async |id| client.submit("ledger", "open", 1, account(id)).await.unwrap().outcome;
     let applied = open("kept").await;
-    add_standby(&a, &mut b).await;
+    add_standby(&a, &mut b, &calls).await;
     b.kill();
     assert_eq!(open("lost").await, applied);
     assert_ne!(open("lost").await, applied);
@@ -110,7 +102,7 @@ async fn superseded_node_exports_and_rejoins() {
     line.ok(&["topic", "create", "orders"]);
     a.kill();
     line.error(1, "not_superseded", &["standby", "lost", "--data", &data]);
-    promote(&mut b, "east").await;
+    promote(&mut b, "east", &calls).await;
     assert_eq!(open("lost").await, applied, "the client continues in the new epoch");
 
     a.start(program(), &flags);
@@ -130,7 +122,7 @@ async fn superseded_node_exports_and_rejoins() {
     let is_waiting = async || a.log().contains("waiting to join").then_some(());
     a.until(is_waiting).await;
     a.kill();
-    b.start(program(), &["--rejoin"]);
+    b.start(program(), &[&calls[..], &["--rejoin"]].concat());
     a.start(program(), &flags);
     until_rejoined(&a).await;
     let old_data = server::standby::rejoin::old_data(&RealDisk, &a.data())
@@ -146,7 +138,7 @@ async fn running_node_without_zone_rejoins() {
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(Node::new);
     assert_mentions(&failed_start(a.data(), &["--rejoin"]).err, &["contains no node"]);
     a.start(program(), &[]);
-    add_standby(&a, &mut b).await;
+    add_standby(&a, &mut b, &[]).await;
 
     // This node knows of the promotion, so it must not join through the old leader.
     let notice = Supersession {
@@ -166,7 +158,7 @@ async fn running_node_without_zone_rejoins() {
 
     a.kill();
     b.kill();
-    promote(&mut b, "a").await;
+    promote(&mut b, "a", &[]).await;
     until_rejoined(&c).await;
     b.kill();
     a.start(program(), &["--rejoin"]);
