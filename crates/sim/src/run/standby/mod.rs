@@ -129,9 +129,13 @@ impl Run {
         let Some(machine) = self.fleet.machine(number) else {
             return false;
         };
-        let (term, last) = self.durability.log(machine).rank();
+        let log = self.durability.log(machine);
+        let ((term, last), node) = (log.rank(), log.node.unwrap_or_default());
+        // A new voter has stopped at its promise, unless it has added the backup's entries in a later attempt.
+        let promised = durable_promises(machine).pop().map(|(era, _)| era);
+        let has_stopped = |promotion: &Promotion| promotion.voters.contains(&node) && promised <= Some(promotion.era);
         let mut promotions = self.standbys.oracle.appended.values();
-        promotions.any(|promotion| Era::of(term) < promotion.era && last > promotion.recovery.committed)
+        promotions.any(|it| Era::of(term) < it.era && last > it.recovery.committed && !has_stopped(it))
     }
 
     /// Checks a node that has exited because it was removed, and lets it join again, with `--rejoin` or an empty disk.
