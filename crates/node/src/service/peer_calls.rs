@@ -73,13 +73,7 @@ impl PeerCallHandler {
     ) -> Result<Vec<u8>, CallFailure> {
         match kind {
             Kind::ReadIndex => encode(self.group.read_index_for_follower(caller, &body).await),
-            Kind::Propose => {
-                let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
-                if !entry.body.any_node_may_submit() {
-                    return Err(CallFailure::new("a node may only report and register itself"));
-                }
-                encode(self.cluster.propose(entry.body).await.map(Proposed::from))
-            }
+            Kind::Propose => self.propose_report(&body).await,
             Kind::Join => self.handle_join(&body, certified).await,
             Kind::Submit => {
                 let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
@@ -110,12 +104,7 @@ impl PeerCallHandler {
             }
             Kind::SnapshotHeader | Kind::SnapshotFiles => self.snapshot_for(caller, kind, &body).await,
             Kind::SnapshotRead | Kind::SnapshotFileRead => self.read_snapshot_chunk(caller, kind, &body).await,
-            Kind::SnapshotDamaged => encode(
-                self.maintenance
-                    .scan_to(Depth::Files)
-                    .await
-                    .map(|scanned| scanned.index),
-            ),
+            Kind::SnapshotDamaged => self.verify_files().await,
             Kind::StandbyLease => self.loss_bound.lend(&body).await,
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),
@@ -141,6 +130,19 @@ impl PeerCallHandler {
             | Kind::Response
             | Kind::Failed => Err(CallFailure::new("a frame of this kind is not a valid request")),
         }
+    }
+
+    async fn propose_report(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let entry = Entry::from_bytes(body).map_err(CallFailure::new)?;
+        if !entry.body.any_node_may_submit() {
+            return Err(CallFailure::new("a node may only report and register itself"));
+        }
+        encode(self.cluster.propose(entry.body).await.map(Proposed::from))
+    }
+
+    async fn verify_files(&self) -> Result<Vec<u8>, CallFailure> {
+        let scanned = self.maintenance.scan_to(Depth::Files).await;
+        encode(scanned.map(|scanned| scanned.index))
     }
 
     async fn propose_forwarded(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {

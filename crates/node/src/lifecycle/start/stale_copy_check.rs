@@ -24,7 +24,7 @@ use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
 use crate::peer::startup_listener::StartupListener;
 use crate::raft;
-use crate::state::lifecycle::Lifecycle;
+use crate::state::lifecycle::{Lifecycle, remove_marker};
 use crate::storage::error::StorageError;
 
 /// A failure to record the result of the check.
@@ -100,11 +100,7 @@ pub async fn check(
             if supersession::is_marked(disk, lifecycle.data()).map_err(disk_error)? {
                 return Ok(false);
             }
-            // Followers do not track a leader's log, but a leader saves its term first, so a lost term reveals a copy.
-            let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
-            let acknowledged = forgotten.map_or(reports.acknowledged, |(_, index)| {
-                reports.acknowledged.max(index).max(last.next())
-            });
+            let acknowledged = reports.required_entry(saved_term, last);
             if acknowledged > last.max(lifecycle.votes_from().unwrap_or_default()) {
                 warn!(
                     held = %acknowledged,
@@ -133,25 +129,14 @@ pub async fn check(
             environment.sleep(STALE_COPY_CHECK_TIMEOUT).await;
         }
     };
-    let is_copy = StartupListener::new(environment)
-        .reject_during(listener, gathering)
-        .await?;
+    let port = StartupListener::new(environment);
+    let is_copy = port.reject_during(listener, gathering).await?;
 
-    // An old voter must not learn the term of a promotion, and a standby that is still replaying cannot tell who asks.
     let era = Era::of(saved_term.max(last_term)).max(lifecycle.promises().era());
-    let probed = reports
-        .terms
-        .into_values()
-        .filter(|term| is_copy || Era::of(*term) <= era);
-    let terms = probed.chain(reports.confirmed);
     // An installed snapshot can end in a later term than the saved vote.
-    let term = terms.fold(last_term, Term::max);
-    adopt_term(log, term)?;
+    adopt_term(log, reports.highest_term(era, is_copy).max(last_term))?;
     if is_copy {
-        let removed = disk.remove_file(&marker);
-        removed
-            .and_then(|()| disk.sync_dir(lifecycle.data()))
-            .map_err(disk_error)?;
+        remove_marker(disk, lifecycle.data(), TERM_UNCERTAIN_FILE).map_err(disk_error)?;
     }
     Ok(())
 }
@@ -166,6 +151,26 @@ fn other_members(catalog: &Catalog, lifecycle: &Lifecycle, own: NodeId) -> Addre
 }
 
 impl Reports {
+    /// Returns the last entry that this node must have had, given its saved term and the end of its log.
+    fn required_entry(&self, saved_term: Term, last: Index) -> Index {
+        // Followers do not track a leader's log, but a leader saves its term first, so a lost term reveals a copy.
+        let forgotten = self.led.filter(|(term, _)| *term > saved_term);
+        forgotten.map_or(self.acknowledged, |(_, index)| {
+            self.acknowledged.max(index).max(last.next())
+        })
+    }
+
+    /// Returns the highest reported term that a node in `era` may adopt.
+    fn highest_term(&self, era: Era, is_copy: bool) -> Term {
+        // An old voter must not learn the term of a promotion, and a standby that is still replaying cannot tell who asks.
+        let probed = self
+            .terms
+            .values()
+            .copied()
+            .filter(|term| is_copy || Era::of(*term) <= era);
+        probed.chain(self.confirmed).max().unwrap_or_default()
+    }
+
     async fn query_members(&mut self, caller: Caller<'_>, members: &Addresses) {
         let requests = members.values().map(|address| report(caller, address));
         for (node, (acknowledged, probed)) in members.keys().zip(join_all(requests).await) {
