@@ -19,11 +19,12 @@ impl Line {
         }
     }
 
-    /// Adds JSON unchanged, and any other bytes as `NAME_base64`.
+    /// Adds JSON unchanged, and any other bytes as `NAME_base64`. Omits an empty value, as the HTTP API does.
     pub fn with_content(self, name: &str, bytes: &[u8]) -> Line {
         match serde_json::from_slice::<&RawValue>(bytes) {
             // In JSON, a line break can only be whitespace between tokens.
             Ok(json) => self.with_json(name, &json.get().replace(['\n', '\r'], " ")),
+            Err(_) if bytes.is_empty() => self,
             Err(_) => self.with_base64(name, bytes),
         }
     }
@@ -60,6 +61,7 @@ mod tests {
         let line = Line::new("command")
             .with("absent", None::<u64>)
             .with_content("json", b"{\n\"big\": 1e400}")
+            .with_content("empty", b"")
             .with_content("null", b"null")
             .with_content("other", b"{")
             .with_text("text", b"a\n\x1b")
