@@ -112,6 +112,13 @@ mod tests {
                 }
             ]
         });
-        expect![[""]].assert_eq(&describe(&serde_json::from_value(status).unwrap()));
+        expect![[r#"
+            id  name  zone  lag    last entry  applied up to         heard leader  can take over
+            4   d     west  9.3 s  -           -                     -             UNREACHABLE
+            5   e     west  0.2 s  1,200       2027-01-15T08:00:00Z  0.1 s ago     NO: endpoints
+
+            e: it has no endpoint payments.
+
+            The standbys are 9.3 s behind, and CANNOT take over. Service is SUSPENDED, because the lag exceeds 5.0 s. To resume without the standbys, run `seachange settings unset standby-lag-max-ms`."#]].assert_eq(&describe(&serde_json::from_value(status).unwrap()));
     }
 }
