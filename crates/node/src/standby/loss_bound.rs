@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use environment::{Environment, Instant, channel, timeout};
 use machine::log::codec::Codec;
-use machine::{Body, Catalog, Index, ReadError, Setting};
+use machine::{Body, Catalog, Index, ReadError, Setting, SubmitError};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -57,6 +57,14 @@ pub enum NoLease {
     Suspended,
     #[error("no leader has confirmed that the standbys are within standby-lag-max-ms")]
     NoLeader,
+}
+
+/// A follower passes `Overloaded` on to its client. For `Unavailable`, it would wait for another leader, and then report
+/// that there is none.
+impl From<NoLease> for SubmitError {
+    fn from(error: NoLease) -> SubmitError {
+        SubmitError::Overloaded(error.to_string())
+    }
 }
 
 impl From<NoLease> for ReadError {

@@ -178,7 +178,7 @@ impl Driver {
         if let Err(error) = self.bound.admit().await {
             self.group.end_period();
             for submission in self.waiting.drain(..) {
-                submission.reject(SubmitError::Unavailable(error.to_string()));
+                submission.reject(error.into());
             }
             return;
         }
@@ -255,7 +255,7 @@ impl Driver {
             if leader_term.is_some() {
                 self.group.end_period();
             }
-            decision.send(Err(SubmitError::Unavailable(error.to_string()))).ok();
+            decision.send(Err(error.into())).ok();
             return;
         }
         let span = self.proposal_span();

@@ -141,9 +141,9 @@ fn bound_suspends_service_until_the_standbys_return() {
             assert!((BOUND / 2..BOUND).contains(&served), "{served:?}");
             regions.until_suspended(true).await;
             let (leader, last) = (&regions.leader().cluster, regions.leader().cluster.status().last);
-            assert!(matches!(regions.add().await, Err(SubmitError::Unavailable(_))));
+            assert!(matches!(regions.add().await, Err(SubmitError::Overloaded(_))));
             let session = leader.propose(Body::OpenSession).await;
-            assert!(matches!(session, Err(SubmitError::Unavailable(_))), "{session:?}");
+            assert!(matches!(session, Err(SubmitError::Overloaded(_))), "{session:?}");
             assert_eq!(leader.status().last, last);
             for voter in &regions.voters {
                 let read = voter.cluster.read_barrier().await;
