@@ -97,6 +97,8 @@ pub struct Promoted {
     pub era: Era,
     /// The members that the promotion removed, with their peer addresses.
     pub superseded: BTreeMap<NodeId, String>,
+    /// The first of the ids that the promotion skipped. Only a node that registered in the lost entries has one of them.
+    pub first_skipped: NodeId,
     /// The zones of the standbys that were promoted.
     pub zones: BTreeSet<String>,
 }
@@ -107,6 +109,7 @@ record!(Promoted {
     epoch,
     era,
     superseded,
+    first_skipped,
     zones
 });
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Era, Promoted, Promotion, Supersession};
-use crate::{Catalog, Index, NodeId, TimeMs};
+use crate::{Catalog, Index, NodeId, TimeMs, limits};
 
 /// Replaces the voters by the standbys. The caller then applies the promotion's recovery, which removes the old members.
 ///
@@ -18,6 +18,7 @@ pub(crate) fn promote(catalog: &mut Catalog, index: Index, time: TimeMs, promoti
         epoch: catalog.epoch() + 1,
         era: promotion.era,
         superseded: dead.iter().filter_map(address).collect(),
+        first_skipped: catalog.cluster.node_next,
         zones: catalog.zones_of(&promotion.voters),
     };
     let zones = &catalog.zones_of(dead) - &promoted.zones;
@@ -37,6 +38,13 @@ pub(crate) fn promote(catalog: &mut Catalog, index: Index, time: TimeMs, promoti
     }
 }
 
+impl Promoted {
+    fn supersedes(&self, node: NodeId) -> bool {
+        let skipped = node.0.checked_sub(self.first_skipped.0);
+        self.superseded.contains_key(&node) || skipped.is_some_and(|offset| offset < limits::NODES_MAX as u64)
+    }
+}
+
 impl Catalog {
     /// Returns the era of the latest promotion, or the first era.
     #[must_use]
@@ -50,7 +58,7 @@ impl Catalog {
     pub fn supersession(&self, node: NodeId) -> Option<Supersession> {
         let promotions = &self.cluster.standby.promotions;
         let mut candidates = promotions.iter();
-        let promoted = candidates.find(|promoted| promoted.superseded.contains_key(&node))?;
+        let promoted = candidates.find(|promoted| promoted.supersedes(node))?;
         let voters = self.voters.iter().filter_map(|voter| self.cluster.nodes.get(voter));
         Some(Supersession {
             node,

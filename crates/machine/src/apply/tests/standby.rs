@@ -109,6 +109,7 @@ fn removing_the_last_standby_frees_the_zone() {
 fn promotion_starts_an_epoch_and_supersedes_the_rest() {
     let mut run = with_standbys();
     let (held, history) = (run.machine.applied(), run.machine.catalog().history());
+    let joined_in_lost_entries = run.machine.catalog().cluster.node_next;
     run.control(Body::PromoteStandbys(Promotion {
         recovery: Recover {
             survivor: NodeId(3),
@@ -127,6 +128,8 @@ fn promotion_starts_an_epoch_and_supersedes_the_rest() {
     assert_ne!(catalog.history(), history);
     assert!(catalog.is_standby_zone("x") && !catalog.is_standby(NodeId(3)));
     assert_eq!(catalog.supersession(NodeId(3)), None);
+    assert!(catalog.supersession(joined_in_lost_entries).is_some());
+    assert_eq!(catalog.supersession(catalog.cluster.node_next), None);
     let notice = catalog
         .supersession(NodeId(5))
         .expect("a learner of the old region is superseded too");
