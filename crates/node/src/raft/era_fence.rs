@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use machine::standby::Era;
-use machine::{Index, Term};
+use machine::{Index, NodeId, Term};
 use store::log::Record;
 
 use super::group::{Group, GroupError};
@@ -61,6 +61,12 @@ impl EraFence {
     pub fn entered(&self) -> Era {
         let number = self.forced.load(Ordering::SeqCst);
         era_of(self.group.vote()).max(Era { number })
+    }
+
+    /// Returns whether `node` is this node's leader in the highest era.
+    pub fn follows(&self, node: NodeId) -> bool {
+        let vote = self.group.vote();
+        vote.committed && vote.leader_id.voted_for == node.0 && era_of(vote) == self.era()
     }
 
     /// Enters `era`, and durably appends `records` after `previous`. A concurrent promise waits, and reports them.

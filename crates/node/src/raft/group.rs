@@ -36,6 +36,7 @@ use crate::peer::caller::{Caller, Callers};
 use crate::peer::frames::Kind;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::progress::Progress;
+use crate::state::promises::PromisedEra;
 use crate::storage::replay_retention::ReplayRetention;
 
 pub(super) type Handle = Raft<Types, StateMachine>;
@@ -70,6 +71,7 @@ pub struct Group {
     positions: Arc<LogPositions>,
     core_wait: Arc<CoreWait>,
     pub(super) links: Arc<PeerLinks>,
+    pub promised: PromisedEra,
     /// A counter that ends the waits for all earlier proposals when it advances.
     abandoned: Arc<Progress>,
     heartbeats: Arc<Counter>,
@@ -202,6 +204,7 @@ impl Group {
             membership,
             snapshot_store: parts.retained.snapshot_store().clone(),
         };
+        let promised = parts.lifecycle.promises().follow_era();
         let store = LogStore::new(
             parts.peers.environment().clone(),
             parts.lifecycle,
@@ -212,7 +215,13 @@ impl Group {
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
         let (positions, core_wait) = (store.positions.clone(), store.core_wait.clone());
         let links = Arc::<PeerLinks>::default();
-        let network = NetworkFactory(callers.clone(), positions.clone(), core_wait.clone(), links.clone());
+        let network = NetworkFactory(
+            callers.clone(),
+            positions.clone(),
+            core_wait.clone(),
+            links.clone(),
+            promised.clone(),
+        );
         let raft = Raft::new(node, config, network, store, machine).await;
         Ok(Group {
             raft: raft.map_err(start_error)?,
@@ -220,6 +229,7 @@ impl Group {
             positions,
             core_wait,
             links,
+            promised,
             abandoned: Arc::default(),
             heartbeats: Arc::default(),
             rejections: Arc::default(),

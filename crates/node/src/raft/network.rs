@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use machine::log::codec::{Codec, Error as CodecError};
-use machine::{Index, NodeId};
+use machine::{Index, NodeId, Term};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::impls::BasicNode;
@@ -42,6 +42,7 @@ use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
 use crate::peer::frames::{self, Frame, Kind};
 use crate::peer::messages::Offer;
+use crate::state::promises::PromisedEra;
 
 type Rpc<T> = Result<T, RPCError<Types>>;
 
@@ -52,6 +53,7 @@ pub(super) struct NetworkFactory(
     pub Arc<LogPositions>,
     pub Arc<CoreWait>,
     pub Arc<PeerLinks>,
+    pub PromisedEra,
 );
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
@@ -78,11 +80,12 @@ pub struct Network {
     append_timeout: Arc<Mutex<AppendTimeout>>,
     core_wait: Arc<CoreWait>,
     link: Arc<PeerLink>,
+    promised: PromisedEra,
 }
 
 impl Network {
     fn new(factory: &NetworkFactory, target: u64, node: &BasicNode, pipelined: Option<Arc<LogPositions>>) -> Network {
-        let NetworkFactory(callers, _, core_wait, links) = factory;
+        let NetworkFactory(callers, _, core_wait, links, promised) = factory;
         let (target, address, peers) = (NodeId(target), node.addr.clone(), callers.peers());
         let caller = callers.to(target, &address);
         Network {
@@ -95,7 +98,16 @@ impl Network {
             append_timeout: Arc::default(),
             core_wait: core_wait.clone(),
             link: links.of(target),
+            promised: promised.clone(),
         }
+    }
+
+    /// Keeps a standby that votes in a switchover from campaigning or leading in an era that it has promised to leave.
+    fn check_promise(&self, vote: VoteOf<Types>) -> Result<(), Unreachable<Types>> {
+        if self.promised.excludes(Term(vote.leader_id.term)) {
+            return Err(Unreachable::from_string("this node has promised a later era"));
+        }
+        Ok(())
     }
 
     async fn call(&self, rpc: RPCTypes, kind: Kind, body: Vec<u8>, limit: Duration) -> Rpc<bytes::Bytes> {
@@ -123,6 +135,7 @@ impl Network {
     }
 
     async fn request_vote(&self, kind: Kind, rpc: &VoteRequest<Types>, limit: Duration) -> Rpc<VoteResponse<Types>> {
+        self.check_promise(rpc.vote)?;
         let (node, peer, term) = (self.peers.node(), self.target, rpc.vote.leader_id.term);
         let called = self.call(RPCTypes::Vote, kind, codec::encode_vote(rpc), limit).await;
         let body = called.inspect_err(|error| {
@@ -147,9 +160,11 @@ impl Network {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
+        self.check_promise(first.vote)?;
         let network = &self.peers.environment().network;
         let certificate = network.certificate_number();
-        let is_outdated = move || network.certificate_number() != certificate;
+        let vote = first.vote;
+        let is_outdated = move || network.certificate_number() != certificate || self.check_promise(vote).is_err();
         let stream = self
             .peers
             .connect(self.target, &self.address)
@@ -252,6 +267,7 @@ impl RaftNetworkV2<Types> for Network {
     type SnapshotData = Arc<Header>;
 
     async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, option: RPCOption) -> Appended {
+        self.check_promise(rpc.vote)?;
         let request = InFlight::new(&rpc, self.now());
         let heartbeat = rpc.entries.is_empty().then(|| self.now());
         let body = codec::encode_append(rpc);
@@ -434,9 +450,9 @@ mod tests {
             metrics,
             machine::LEVEL_MAX,
         );
-        let mut network = NetworkFactory(Callers::new(peers), Arc::default(), Arc::default(), Arc::default())
-            .new_client(2, &BasicNode::new(address))
-            .await;
+        let (callers, promised) = (Callers::new(peers), PromisedEra::default());
+        let mut factory = NetworkFactory(callers, Arc::default(), Arc::default(), Arc::default(), promised);
+        let mut network = factory.new_client(2, &BasicNode::new(address)).await;
         let header = Header {
             index: Index(40),
             ..Header::default()

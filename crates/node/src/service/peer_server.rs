@@ -176,7 +176,11 @@ impl Server {
             return false;
         }
         let catalog = self.stop.catalog();
-        let is_outsider = catalog.cluster.nodes.contains_key(&caller) && !catalog.is_with_standbys(caller);
+        let is_outsider = match kind {
+            // An old leader can be a node that this one does not know yet.
+            Kind::SnapshotOffer => !self.raft.fence().follows(caller),
+            _ => catalog.cluster.nodes.contains_key(&caller) && !catalog.is_with_standbys(caller),
+        };
         let is_pending = self.raft.fence().era() > self.calls.promoter.applied_era();
         is_outsider && is_pending && catalog.is_standby(self.peers.node())
     }

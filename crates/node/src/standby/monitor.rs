@@ -105,10 +105,11 @@ impl Monitor {
     ) -> BTreeMap<NodeId, Confirmation> {
         let confirmation = |node: NodeId| {
             // A standby leads during the joint configuration of a switchover.
-            if node == self.group.node() {
+            if node == self.group.node() && !self.group.promised.excludes(view.term) {
                 return timeline.confirmation(Some(last), Some(self.watch.now()));
             }
-            let member = view.members.iter().find(|member| member.node == node);
+            let mut others = view.members.iter().filter(|member| member.node != self.group.node());
+            let member = others.find(|member| member.node == node);
             timeline.confirmation(
                 member.and_then(|member| member.matched),
                 self.group.heartbeat_accepted(node),

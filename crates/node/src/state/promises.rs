@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use environment::Disk;
-use machine::NodeId;
 use machine::standby::Era;
+use machine::{NodeId, Term};
 use parking_lot::Mutex;
 use store::format::Error;
 
@@ -25,6 +25,22 @@ pub struct Promise {
     pub epoch: u64,
 }
 
+/// Follows the era of the last promise. Clones share it.
+#[derive(Clone, Default)]
+pub struct PromisedEra(Arc<AtomicU64>);
+
+impl PromisedEra {
+    fn get(&self) -> Era {
+        let number = self.0.load(Ordering::SeqCst);
+        Era { number }
+    }
+
+    /// Returns whether this node has promised to take no further part in `term`.
+    pub fn excludes(&self, term: Term) -> bool {
+        Era::of(term) < self.get()
+    }
+}
+
 pub struct Promises {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -32,8 +48,7 @@ pub struct Promises {
     list: Mutex<Vec<Promise>>,
     /// Held while the file is written, so that readers never wait for the disk.
     writing: Mutex<()>,
-    /// The number of the last promise's era.
-    era: AtomicU64,
+    era: PromisedEra,
 }
 
 impl Promises {
@@ -54,7 +69,7 @@ impl Promises {
         Ok(Promises {
             disk,
             path,
-            era: last_era(&list).number.into(),
+            era: PromisedEra(Arc::new(last_era(&list).number.into())),
             list: Mutex::new(list),
             writing: Mutex::default(),
         })
@@ -62,21 +77,23 @@ impl Promises {
 
     /// Returns the highest promised era.
     pub fn era(&self) -> Era {
-        let number = self.era.load(Ordering::SeqCst);
-        Era { number }
+        self.era.get()
+    }
+
+    pub fn follow_era(&self) -> PromisedEra {
+        self.era.clone()
     }
 
     pub fn last(&self) -> Option<Promise> {
         self.list.lock().last().copied()
     }
 
-    /// Durably makes a promise. Returns false if the era, or a later one, is promised to another attempt. This call blocks.
+    /// Durably makes a promise. Returns false if the era, or a later one, is already promised. This call blocks.
     pub fn make(&self, promise: Promise) -> std::io::Result<bool> {
         self.update(|list| {
-            if promise.era > last_era(list) {
-                list.push(promise);
-            }
-            list.last() == Some(&promise)
+            let is_new = promise.era > last_era(list);
+            list.extend(is_new.then_some(promise));
+            is_new
         })
     }
 
@@ -95,7 +112,7 @@ impl Promises {
                 |promise: &Promise| format!("{} {} {}\n", promise.era.number, promise.candidate.0, promise.epoch);
             let text: String = list.iter().map(line).collect();
             self.disk.write_whole(&self.path, text.as_bytes())?;
-            self.era.store(last_era(&list).number, Ordering::SeqCst);
+            self.era.0.store(last_era(&list).number, Ordering::SeqCst);
             *self.list.lock() = list;
         }
         Ok(result)
@@ -145,7 +162,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = || Promises::read(Arc::new(RealDisk), directory.path()).unwrap();
         assert!(open().make(promise(1, 4)).unwrap());
-        assert!(open().make(promise(1, 4)).unwrap());
+        assert!(!open().make(promise(1, 4)).unwrap());
         assert!(!open().make(promise(1, 5)).unwrap());
         assert!(open().make(promise(2, 5)).unwrap());
         assert!(!open().make(promise(1, 4)).unwrap());
