@@ -29,6 +29,12 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
             "node {name} accepts no entries, because it has promised a new epoch to {candidate}. If that promotion was \
              interrupted, start {candidate}; if {candidate} is lost, promote again or replace {name}"
         )));
+    } else if handle.promoter.is_interrupted() {
+        problems.push(ProblemKind::ReplicationStalled.with(format!(
+            "node {} accepts no entries from the old voters, because a promotion was interrupted. Repeat the promotion, or \
+             replace the standbys",
+            catalog.node_name(handle.node)
+        )));
     }
     if let Some(work) = handle.disk_space.blocked_work() {
         let name = catalog.node_name(handle.node);

@@ -262,7 +262,11 @@ pub fn is_exempt(body: &Body, catalog: &Catalog) -> bool {
     match body.bare() {
         Body::ChangeSetting(change) => matches!(change.setting, Setting::StandbyLagMaxMs | Setting::RollingSince),
         Body::ChangeStep(step) => catalog.members_change().is_some_and(|(id, ..)| id == step.change),
-        Body::PlanMembers(_) | Body::ChangeAdmission(_) | Body::SkipEntry(_) | Body::ResumeCommands => true,
+        Body::PlanMembers(_)
+        | Body::ReconcileMembers(_)
+        | Body::ChangeAdmission(_)
+        | Body::SkipEntry(_)
+        | Body::ResumeCommands => true,
         other => other.any_node_may_submit(),
     }
 }

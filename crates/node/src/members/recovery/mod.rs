@@ -21,6 +21,7 @@ use store::state::{Backend, Error as BackendError, State, StateOptions};
 use crate::limits::{RECOVERY_READ_BYTES, SKIPPED_TERMS};
 use crate::raft::{self, Members};
 use crate::state::lifecycle::{CONFLICT_FILE, remove_marker, state_directory, unusable};
+use crate::state::promises::Promises;
 use crate::storage::checkpoint;
 use crate::storage::error::StorageError;
 use crate::storage::repair::wait_for;
@@ -110,6 +111,8 @@ pub(crate) struct DataDirectory {
     members: Option<Members>,
     identity: StoredIdentity,
     is_damaged: bool,
+    /// The first term in which this node may take part, given its promises as a standby.
+    term_min: Term,
     _lock: Box<dyn FileLock>,
 }
 
@@ -140,6 +143,8 @@ impl DataDirectory {
                 data.display()
             )));
         };
+        let promises = Promises::read(environment.disk.clone(), data);
+        let promises = promises.map_err(|error| RecoveryError::Rejected(unusable(&error)))?;
         let backend = backend(&state_directory(data, metadata.generation))?;
         let state = State::open(backend, StateOptions::default());
         let machine = Machine::load(&state)?;
@@ -159,6 +164,7 @@ impl DataDirectory {
         Ok(DataDirectory {
             log,
             is_damaged,
+            term_min: promises.era().first_term(),
             machine,
             members: members.and_then(|row| raft::members_of(row.0)),
             identity,
@@ -438,7 +444,8 @@ async fn force(
     }
     let vote = directory.log.read_vote();
     // Choose a term above any in which a lost member may have been the leader.
-    let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + SKIPPED_TERMS);
+    let known = vote.map_or(last.1, |vote| vote.term.max(last.1));
+    let term = Term(known.max(directory.term_min).0 + SKIPPED_TERMS);
     let mut followers = members.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();

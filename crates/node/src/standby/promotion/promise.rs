@@ -66,6 +66,13 @@ impl Promoter {
         last.filter(|promise| promise.era > self.fence.entered())
     }
 
+    /// Returns whether this node has begun a promotion that is neither running here nor led by any node.
+    pub fn is_interrupted(&self) -> bool {
+        let is_standby = self.applied_state.catalog().is_standby(self.group.node());
+        let has_leader = self.group.leader().is_some_and(|leader| leader != NodeId(0));
+        is_standby && !has_leader && self.attempt.lock().is_none() && self.fence.entered() > self.applied_era()
+    }
+
     /// Releases the promises of attempts that have ended without effect.
     pub async fn review_promises(self, watch: StateWatch) {
         while watch.pause(REVIEW_INTERVAL).await {
