@@ -1,8 +1,8 @@
 //! Requests that make the standbys the voters.
 
 use super::Admin;
-use crate::Error;
 use crate::wire::{MembersDryRun, Planned, PromotionReport, PromotionRequest, SwitchoverRequest};
+use crate::{Error, HttpRequest};
 
 impl Admin {
     /// Plans the exchange of voters and standbys.
@@ -31,13 +31,22 @@ impl Admin {
         self.http.post_json("/v1/standby/promotion", request).await
     }
 
-    /// Returns the effects that a promotion would have, without writing anything. The client must address a standby.
+    /// Like [`Admin::promote_standbys`], but sends the request once, to the first address. The deadline can then allow for a
+    /// long promotion without delaying an error.
     ///
     /// # Errors
-    /// See [`Http::send`](crate::Http::send).
+    /// See [`Http::send_once`](crate::Http::send_once).
+    pub async fn promote_standbys_once(&self, request: &PromotionRequest) -> Result<PromotionReport, Error> {
+        let request = HttpRequest::post("/v1/standby/promotion", "").json(request)?;
+        self.http.send_once(&request).await?.json()
+    }
+
+    /// Returns the effects that a promotion would have, without writing anything. The first address must be a standby's.
+    ///
+    /// # Errors
+    /// See [`Http::send_once`](crate::Http::send_once).
     pub async fn dry_run_promotion(&self, request: &PromotionRequest) -> Result<PromotionReport, Error> {
-        self.http
-            .post_idempotent("/v1/standby/promotion/dry-run", request)
-            .await
+        let request = HttpRequest::post("/v1/standby/promotion/dry-run", "").json(request)?;
+        self.http.send_once(&request).await?.json()
     }
 }

@@ -47,7 +47,7 @@ impl Arguments {
         let report = if self.dry_run {
             admin.dry_run_promotion(&request).await?
         } else {
-            admin.promote_standbys(&request).await?
+            admin.promote_standbys_once(&request).await?
         };
         self.cluster.print(&report, text(&report, self.dry_run))?;
         match report.refused.filter(|_| has_statement) {
