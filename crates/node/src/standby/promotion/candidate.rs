@@ -57,7 +57,7 @@ impl Promoter {
         let view = self.log_view().await?;
         self.require_majority(&view, &promised)?;
         self.outwait_old_leader(&view, promised_at).await;
-        let extension = self.add_backup(era, &view).await;
+        let extension = self.read_backup(Some(era), &view).await;
         // The backup's entries can include changes of the members.
         let finished = self.finish(era, &request, &promised).await;
         let mut report = finished.map_err(|error| {
@@ -68,7 +68,7 @@ impl Promoter {
             }
         })?;
         report.backup_entries = extension.entries;
-        report.warnings.extend(extension.warning);
+        report.warnings.extend(extension.warnings);
         let absent = surveyed.iter().filter(|state| state.unfit.is_some());
         report
             .warnings

@@ -16,10 +16,13 @@ impl Promoter {
         let catalog = &view.catalog;
         let deadlines = catalog.safeguard_states.iter();
         let deadlines = deadlines.filter(|(_, state)| state.deadline.is_some());
-        let absent = view.standbys().difference(&plan.voters).map(|node| {
-            let name = catalog.node_name(*node);
-            format!("{name} does not take part. It becomes a voter if it returns and can follow the new history")
-        });
+        let absent = view.standbys().difference(&plan.voters);
+        let absent = absent
+            .filter(|node| view.tail.members.nodes.contains_key(node))
+            .map(|node| {
+                let name = catalog.node_name(*node);
+                format!("{name} does not take part. It becomes a voter if it returns and can follow the new history")
+            });
         let excluded = states.iter().filter_map(|state| exclusion(view, state));
         let ends = next_offsets(self.streams.ends(), &self.applied_state.kafka().1);
         PromotionReport {

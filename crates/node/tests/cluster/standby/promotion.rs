@@ -12,7 +12,7 @@ use node::ExitReason;
 use sim_world::{Rng, SimBucket};
 
 use super::{Regions, ids, promote, request};
-use crate::simulation::simulate_hosts;
+use crate::simulation::{Hosts, simulate_hosts};
 use crate::world::{Member, manifest, stop, total};
 
 fn is_refused<T>(result: &Result<T, PromotionError>) -> bool {
@@ -218,22 +218,26 @@ fn old_region_cannot_dismiss_promoted_nodes() {
     });
 }
 
+fn with_backup(hosts: Hosts) -> Regions {
+    let bucket = SimBucket::new(Rng::new(1, "bucket"));
+    Regions::with(hosts, move |host, world, config| {
+        config.backup = Some(node::backup::Options {
+            store: bucket.client(host, &world.environment),
+            destination: "sim://bucket".to_owned(),
+            is_encrypted: false,
+            retention: Duration::from_secs(3600),
+            snapshot_interval: Duration::from_secs(3600),
+            snapshot_log_bytes_min: 1 << 30,
+            scrub_bytes: 1 << 30,
+            copies_offloaded: false,
+        });
+    })
+}
+
 #[test]
 fn backup_supplies_newer_entries_and_deadline_is_lifted() {
     simulate_hosts(async |hosts| {
-        let bucket = SimBucket::new(Rng::new(1, "bucket"));
-        let regions = Regions::with(hosts, move |host, world, config| {
-            config.backup = Some(node::backup::Options {
-                store: bucket.client(host, &world.environment),
-                destination: "sim://bucket".to_owned(),
-                is_encrypted: false,
-                retention: Duration::from_secs(3600),
-                snapshot_interval: Duration::from_secs(3600),
-                snapshot_log_bytes_min: 1 << 30,
-                scrub_bytes: 1 << 30,
-                copies_offloaded: false,
-            });
-        });
+        let regions = with_backup(hosts);
         let (east, west) = regions.start().await;
         let world = &regions.east;
         regions.link_all(false);
@@ -262,5 +266,36 @@ fn backup_supplies_newer_entries_and_deadline_is_lifted() {
         assert!(report.backup_entries > 0 && report.warnings.is_empty(), "{report:?}");
         assert_eq!(report.lifted_deadlines.len(), 1);
         assert_eq!(world.add(&west.each_ref(), 1).await, "9", "version 2 is still active");
+    });
+}
+
+#[test]
+fn dry_run_predicts_the_backups_removal_of_a_standby() {
+    simulate_hosts(async |hosts| {
+        let regions = with_backup(hosts);
+        let (east, [d, _e, f]) = regions.start().await;
+        regions.link(2, false);
+        regions.east.add(&east.each_ref(), 1).await;
+        regions.pass(1).await;
+        regions.link_all(false);
+        let (world, node) = (&regions.east, f.cluster.status().node);
+        let plan = PlanMembers::without(&east[0].cluster.catalog(), node, "unreachable");
+        world.propose(&east.each_ref(), Body::PlanMembers(plan)).await;
+        world.until(&east[0], "the removal", |_, it| it.was_removed(node)).await;
+        regions.pass(5).await;
+        for member in east {
+            stop(member).await;
+        }
+        regions.pass(60).await;
+        let dry_run = PromotionRequest {
+            is_dry_run: true,
+            ..request(&["east"])
+        };
+        let preview = d.cluster.promote_standbys(dry_run).await.unwrap();
+        let report = promote(&d).await.unwrap();
+        assert_eq!((&preview.voters, preview.held), (&report.voters, report.held));
+        for warnings in [preview.warnings, report.warnings] {
+            assert!(warnings.iter().any(|it| it.contains("remove f")), "{warnings:?}");
+        }
     });
 }
