@@ -31,6 +31,8 @@ pub const PEER_CONNECT_RETRY: Duration = Duration::from_millis(200);
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that Raft waits for one disk operation. If the wait times out, the node stops.
 pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
+/// Minimum timeout for Raft's calls to a standby, which limits the round trip to it.
+pub const STANDBY_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for peer calls other than Raft's.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

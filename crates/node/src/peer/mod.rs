@@ -80,6 +80,10 @@ impl Peers {
         catalog.was_removed(node).then(|| catalog.removal_reason(node))
     }
 
+    pub fn is_standby(&self, node: NodeId) -> bool {
+        self.applied_state.catalog().is_standby(node)
+    }
+
     /// Returns the notice for `node`, if a promotion has removed it.
     pub fn supersession(&self, node: NodeId) -> Option<machine::standby::Supersession> {
         self.applied_state.catalog().supersession(node)

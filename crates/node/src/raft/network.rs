@@ -35,6 +35,7 @@ use super::responses::{Appended, InFlight, Responses};
 use super::types::{Types, to_index};
 use crate::limits::{
     CALL_TIMEOUT_FACTOR, LOG_STALL_MAX, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL,
+    STANDBY_CALL_TIMEOUT,
 };
 use crate::metrics::PeerMetrics;
 use crate::metrics::debug_log::ELECTION;
@@ -113,6 +114,9 @@ impl Network {
     async fn call(&self, rpc: RPCTypes, kind: Kind, body: Vec<u8>, limit: Duration) -> Rpc<bytes::Bytes> {
         // openraft's timeouts are in scaled time, so convert them to real time.
         let limit = self.peers.environment().pace.stretch(limit * CALL_TIMEOUT_FACTOR);
+        // The pace follows only the voters, and a standby may be much farther away.
+        let is_far = self.peers.is_standby(self.target);
+        let limit = if is_far { limit.max(STANDBY_CALL_TIMEOUT) } else { limit };
         let response = self.caller.call(kind, body, limit).await;
         match &response {
             Ok(_) | Err(caller::Error::Failed(_)) => self.metrics.reached(self.now()),

@@ -176,6 +176,17 @@ fn idle_leader_needs_heartbeats() {
 }
 
 #[test]
+fn distant_standbys_confirm_the_bound() {
+    simulate_hosts(async |hosts| {
+        let regions = Regions::start(World::new(), hosts).await;
+        regions.commit(bound(Some(2 * BOUND))).await;
+        regions.set_link(|link| link.latency = 200 * MILLISECOND);
+        regions.east.environment.sleep(10 * BOUND).await;
+        regions.add().await.unwrap();
+    });
+}
+
+#[test]
 fn bound_can_be_unset_after_restarts() {
     simulate_hosts(async |hosts| {
         let mut regions = Regions::start(World::new(), hosts).await;
