@@ -16,6 +16,8 @@ use crate::backup::{Epoch, Error, History};
 pub const DESTINATION_FILE: &str = "backup-destination";
 const FILE_BYTES_MAX: usize = 64 << 10;
 const INTERVAL: Duration = Duration::from_secs(600);
+/// The interval while a loss is reported. The loss can grow while the voters of an earlier epoch still upload.
+const LOSS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The contents of [`DESTINATION_FILE`].
 #[derive(Default, PartialEq, Eq)]
@@ -40,7 +42,9 @@ pub(super) async fn run(uploader: Uploader) {
         if is_due || request.is_some() {
             let result = uploader.check_losses(coverage.history, request.is_some()).await;
             progress.record(Task::CheckLosses, &result);
-            due_at = result.is_ok().then(|| watch.now() + INTERVAL);
+            let has_losses = !progress.lock().losses.is_empty();
+            let interval = if has_losses { LOSS_INTERVAL } else { INTERVAL };
+            due_at = result.is_ok().then(|| watch.now() + interval);
             match result {
                 Ok(()) => progress.accept_job.finish(request),
                 Err(_) => watch.environment.sleep(RETRY_DELAY).await,
