@@ -95,7 +95,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
 const LEADER_REMEDY: &str = "commands are blocked until a majority of the voters are running and can reach each other; if most voters \
-     are permanently lost, use `seachange recover` to continue from a survivor";
+     are permanently lost, use `seachange standby promote` if there are standbys, or else `seachange recover`";
 const SUCCESSOR_REMEDY: &str = "start the successor, or run `seachange migrate reopen` if it is permanently lost";
 const CHANGE_REMEDY: &str = "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md";
 const TIMERS_REMEDY: &str = "see the errors with `seachange app timers failed APP`, then deploy a fix, or run `seachange app timers \
