@@ -72,8 +72,10 @@ impl Load {
 
 fn with_token(certificates: &Certificates, token: &str) -> Environment {
     let environment = real::environment();
-    let mut files = Files::default();
-    files.authorities = Some(certificates.path("ca.crt"));
+    let files = Files {
+        authorities: Some(certificates.path("ca.crt")),
+        ..Files::default()
+    };
     let tls = TlsReloader::open(&environment, files).unwrap();
     SecureNetwork::around(environment, Some(tls), Plaintext::Refused, Some(token.into()))
 }

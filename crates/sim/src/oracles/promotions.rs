@@ -57,11 +57,14 @@ pub struct Promotions {
     /// Whether the operator has asked the old region to remove the standbys.
     pub may_dismiss: bool,
     /// The time of each promise of an era to a candidate, and the process that made it.
-    promised: BTreeMap<(Number, Era, NodeId), (Nanos, (u64, u64))>,
+    promised: BTreeMap<(Number, Era, NodeId), (Nanos, Promiser)>,
     states: BTreeMap<(Index, Term), State>,
     /// Whether the latest promoted state has a bound on the loss.
     is_bounded: bool,
 }
+
+/// Identifies the process that made a promise.
+type Promiser = (u64, u64);
 
 /// Returns the eras of the promises on a machine's disk, each with its candidate.
 #[must_use]
