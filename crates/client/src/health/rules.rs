@@ -42,8 +42,10 @@ pub(super) fn problems(
         let lacks_only_leader = |readiness| lacks_only_leader(readiness, record.drained);
         let repeats = |reason: &String| reported.keys().any(|problem| compat::is_caused_by(reason, problem));
         let lags = |readiness: &Readiness| readiness.code == Some(HealthCode::MemberLagging);
+        let mut troubles = observed.status.iter().flat_map(|status| &status.troubles);
+        let is_stalled = troubles.any(|cause| reported.get(cause) == Some(&HealthCode::MemberStalled));
         let is_explained = member.not_ready.as_ref().is_some_and(repeats)
-            || (member.refuses.is_some() && observed.readiness.as_ref().is_some_and(lags))
+            || ((is_stalled || member.refuses.is_some()) && observed.readiness.as_ref().is_some_and(lags))
             || (overview.leader.is_none() && observed.readiness.as_ref().is_some_and(lacks_only_leader));
         let metrics = metrics.get(position);
         let problems = [
