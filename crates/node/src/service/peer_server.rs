@@ -90,10 +90,8 @@ impl Server {
     }
 
     fn log_connection_error(&self, from: SocketAddr, error: &io::Error, throttle: &LogThrottle) {
-        if matches!(
-            error.kind(),
-            io::ErrorKind::StorageFull | io::ErrorKind::PermissionDenied
-        ) {
+        let is_fenced = error.get_ref().is_some_and(|cause| cause.is::<CallFailure>());
+        if is_fenced || error.kind() == io::ErrorKind::StorageFull {
             // The leader retries continuously, and a full disk or a promise is logged where it occurs.
             debug!(%from, %error, "a connection on the peer port ended");
         } else if let Some(also) = throttle.happened(self.peers.environment().clock.now()) {
