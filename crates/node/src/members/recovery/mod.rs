@@ -78,7 +78,7 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The names of the members that the node knows.
     pub names: BTreeMap<NodeId, String>,
-    /// The members that do not become voters by themselves if the cluster continues from this node.
+    /// The members that do not become voters automatically if the cluster continues from this node.
     pub learners: BTreeSet<NodeId>,
     /// Whether the log may lack entries that the node had acknowledged.
     pub is_damaged: bool,

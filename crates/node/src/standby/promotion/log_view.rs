@@ -1,4 +1,4 @@
-//! What a standby's whole log says about the members, including the entries that it has not applied.
+//! The members according to a standby's whole log, including the entries that it has not applied.
 
 use std::collections::BTreeSet;
 

@@ -28,7 +28,7 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<u64>>,
     /// The names of all members, by id.
     pub names: BTreeMap<u64, String>,
-    /// The members that do not become voters by themselves if the cluster continues from this one.
+    /// The members that do not become voters automatically if the cluster continues from this one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub learners: BTreeSet<u64>,
     /// Whether the member's log may lack entries that it had acknowledged.

@@ -173,7 +173,7 @@ impl Run {
         }
         self.complete_promotion()?;
         self.return_region();
-        // An interrupted promotion completes by itself, or the operator must stop the old voters and repeat it.
+        // An interrupted promotion completes automatically, or the operator must stop the old voters and repeat it.
         if !self.until(ATTEMPT_MAX, |run| !run.has_pending_promotion())? {
             self.cut_region(None);
             self.complete_promotion()?;
