@@ -12,7 +12,8 @@ use openraft::raft::AppendEntriesRequest;
 use store::log::Record;
 
 use super::codec;
-use super::group::{Group, GroupError, Members, members_record};
+use super::group::{Group, GroupError};
+use super::records::{Members, members_record};
 use super::types::{Membership, Vote, from_log_id, to_log_id};
 
 /// The end of a log, and the membership there.

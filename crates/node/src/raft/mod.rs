@@ -18,6 +18,7 @@ mod pacing;
 mod peer_links;
 mod queue;
 mod read_probes;
+mod records;
 mod responses;
 mod runtime;
 mod state_machine;
@@ -33,12 +34,10 @@ pub(crate) use append_timeout::AppendTimeout;
 pub use codec::{Probed, decode_as_each, probed, term_probe};
 pub use era_fence::EraFence;
 pub use forced_log::{LogTail, record_of_members};
-pub use group::{
-    Group, GroupError, GroupParts, MemberView, Members, Proposal, View, entry_of, is_alive, lone_voter_record,
-    machine_record, members_of, members_record,
-};
+pub use group::{Group, GroupError, GroupParts, MemberView, Proposal, View, is_alive};
 pub use group_watch::GroupWatch;
 pub use leader_calls::LeaderCalls;
 pub use queue::{Batch, Committed, CommittedPayload, Queue, Responder};
+pub use records::{Members, entry_of, lone_voter_record, machine_record, members_of, members_record};
 pub use serve::PeerService;
 pub use types::{Applied, members};
