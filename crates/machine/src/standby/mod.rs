@@ -8,7 +8,7 @@ mod promotion;
 mod role;
 mod switchover;
 
-pub use model::{Era, Promoted, Promotion, StandbyCatalog, Supersession};
+pub use model::{Era, Promoted, Promotion, Reinstated, StandbyCatalog, Supersession};
 pub(crate) use promotion::promote;
 pub(crate) use role::{count, join, leave};
 pub(crate) use switchover::exchange_roles;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Index, NodeId, Recover, Term, TimeMs, record};
+use crate::{Index, MemberAttributes, Node, NodeId, Recover, Term, TimeMs, record};
 
 /// A range of Raft terms. Each attempt at a promotion claims a new one, so every term of the promoted nodes is higher than
 /// any that the old voters can reach.
@@ -74,13 +74,27 @@ pub struct Promotion {
     pub voters: BTreeSet<NodeId>,
     /// The standbys of which a majority must store this entry.
     pub counted: BTreeSet<NodeId>,
+    /// The standbys that earlier entries remove, and that the promotion makes members again.
+    pub reinstated: BTreeMap<NodeId, Reinstated>,
 }
 record!(Promotion {
     recovery,
     held_term,
     era,
     voters,
-    counted
+    counted,
+    reinstated
+});
+
+/// A standby's records in the catalog before its removal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reinstated {
+    pub registration: Node,
+    pub attributes: MemberAttributes,
+}
+record!(Reinstated {
+    registration,
+    attributes
 });
 
 /// The record of a completed promotion.

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{Era, Promoted, Promotion, Supersession};
+use super::{Era, Promoted, Promotion, Reinstated, Supersession};
 use crate::{Catalog, Index, NodeId, TimeMs, limits};
 
 /// Replaces the voters by the standbys. The caller then applies the promotion's recovery, which removes the old members.
 ///
 /// The entry cannot be refused, because Raft has already used the membership that follows it.
 pub(crate) fn promote(catalog: &mut Catalog, index: Index, time: TimeMs, promotion: &Promotion) {
+    for (node, standby) in &promotion.reinstated {
+        reinstate(catalog, *node, standby);
+    }
     let dead = &promotion.recovery.dead;
     let address = |node: &NodeId| Some((*node, catalog.cluster.nodes.get(node)?.peer_address.clone()));
     let promoted = Promoted {
@@ -35,6 +38,21 @@ pub(crate) fn promote(catalog: &mut Catalog, index: Index, time: TimeMs, promoti
     // The outage must not revert an upgrade that the operator had no chance to confirm.
     for state in catalog.safeguard_states.values_mut() {
         state.deadline = None;
+    }
+}
+
+/// Undoes the removal of a standby. The node reports its certificate and its backup configuration again.
+fn reinstate(catalog: &mut Catalog, node: NodeId, standby: &Reinstated) {
+    catalog.learners.insert(node);
+    let cluster = &mut catalog.cluster;
+    if cluster.nodes.contains_key(&node) {
+        return;
+    }
+    cluster.nodes.insert(node, standby.registration.clone());
+    cluster.members.attributes.insert(node, standby.attributes.clone());
+    cluster.certificates.removed.retain(|removed| removed.node != node);
+    if cluster.admission.restricted {
+        cluster.admission.names.insert(standby.registration.name.clone());
     }
 }
 

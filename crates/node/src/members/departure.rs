@@ -4,17 +4,16 @@
 use crate::background::StateWatch;
 use crate::peer::Peers;
 use crate::peer::dismissal::Dismissed;
-use crate::raft::EraFence;
+use crate::standby::promotion::Promoter;
 use crate::state::lifecycle::Lifecycle;
 
-pub async fn run(mut watch: StateWatch, peers: Peers, fence: EraFence, lifecycle: Lifecycle) {
+pub async fn run(mut watch: StateWatch, peers: Peers, promoter: Promoter, lifecycle: Lifecycle) {
     while watch.changed().await {
-        let catalog = watch.catalog();
-        if catalog.was_removed(peers.node()) {
-            return lifecycle.removed(&catalog.removal_reason(peers.node()));
+        if let Some(reason) = promoter.removal_reason(peers.node()) {
+            return lifecycle.removed(&reason);
         }
         let mut dismissals = peers.take_dismissals();
-        dismissals.retain(|dismissed| dismissed.binds(fence.era()));
+        dismissals.retain(|dismissed| dismissed.binds(promoter.fence.era()));
         if let Some(dismissed) = dismissals.iter().max_by_key(|dismissed| dismissed.era) {
             return obey(dismissed, &lifecycle);
         }

@@ -74,12 +74,6 @@ impl Peers {
         }
     }
 
-    /// Returns the reason for the removal of `node`, if it is a former member.
-    pub fn removal_reason(&self, node: NodeId) -> Option<String> {
-        let catalog = self.applied_state.catalog();
-        catalog.was_removed(node).then(|| catalog.removal_reason(node))
-    }
-
     pub fn is_standby(&self, node: NodeId) -> bool {
         self.applied_state.catalog().is_standby(node)
     }

@@ -10,7 +10,7 @@ use environment::metrics::LogThrottle;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
 use futures::future::{Either, select};
 use machine::log::codec::{Codec, Reader};
-use machine::{ClusterId, Feature, Level, NodeId, RegisterNode};
+use machine::{Catalog, ClusterId, Feature, Level, NodeId, RegisterNode};
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
 
@@ -154,7 +154,7 @@ impl Server {
 
     /// Returns the response to a former member, unless it runs the first release, which knows only a refusal.
     fn dismissal(&self, hello: &Hello) -> Option<Dismissed> {
-        let reason = self.peers.removal_reason(hello.node);
+        let reason = self.calls.promoter.removal_reason(hello.node);
         let reason = reason.filter(|_| hello.cluster == self.peers.cluster() && hello.level_max > Level(1))?;
         let notice = self.peers.supersession(hello.node);
         Some(match notice.filter(|_| hello.level_max >= Feature::Standbys.level()) {
@@ -174,13 +174,11 @@ impl Server {
             return false;
         }
         let catalog = self.stop.catalog();
-        let is_outsider = match kind {
-            // An old leader can be a node that this one does not know yet.
-            Kind::SnapshotOffer => !self.raft.fence().follows(caller),
-            _ => catalog.cluster.nodes.contains_key(&caller) && !catalog.is_with_standbys(caller),
-        };
+        let is_outsider = is_outsider(&catalog, caller, kind, self.raft.fence().follows(caller));
         let is_pending = self.raft.fence().era() > self.calls.promoter.applied_era();
-        is_outsider && is_pending && catalog.is_standby(self.peers.node())
+        // A promoted standby can apply its own removal before the promotion that undoes it.
+        let me = self.peers.node();
+        is_outsider && is_pending && (catalog.is_standby(me) || catalog.was_removed(me))
     }
 
     fn refusal(&self, hello: &Hello) -> Option<(Kind, String)> {
@@ -193,7 +191,7 @@ impl Server {
             return Some((Kind::Refusal, refusal));
         }
         if hello.cluster == self.peers.cluster()
-            && let Some(reason) = self.peers.removal_reason(hello.node)
+            && let Some(reason) = self.calls.promoter.removal_reason(hello.node)
         {
             return Some((Kind::Refusal, reason));
         }
@@ -234,7 +232,7 @@ impl Server {
         let certified: Arc<[String]> = peer.names.clone().unwrap_or_default().into();
         let (caller, mut next) = (peer.hello.node, Some(first));
         while let Some(frame) = next {
-            if self.peers.removal_reason(caller).is_some() {
+            if self.calls.promoter.removal_reason(caller).is_some() {
                 // Close the connection. The node learns of its removal in its next handshake.
                 return Ok(());
             }
@@ -273,5 +271,25 @@ impl Server {
             Ok(body) => Frame::new(Kind::Response, frame.id, body),
             Err(failure) => Frame::new(Kind::Failed, frame.id, failure.to_string()),
         }
+    }
+}
+
+/// Returns whether a standby must take a caller for a node of the old region.
+fn is_outsider(catalog: &Catalog, caller: NodeId, kind: Kind, is_followed: bool) -> bool {
+    match kind {
+        // An old leader can be a node that this one does not know yet.
+        Kind::SnapshotOffer => !is_followed,
+        _ => catalog.cluster.nodes.contains_key(&caller) && !catalog.is_with_standbys(caller),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_node_may_offer_a_snapshot_only_as_leader() {
+        let is_outsider = |is_followed| is_outsider(&Catalog::default(), NodeId(9), Kind::SnapshotOffer, is_followed);
+        assert!(is_outsider(false) && !is_outsider(true));
     }
 }

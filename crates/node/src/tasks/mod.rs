@@ -109,7 +109,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
         availability::run(watch(node), node.clone())
     });
     spawn(node, "departure", |node| {
-        departure::run(watch(node), peers(node), node.promoter.fence.clone(), lifecycle(node))
+        departure::run(watch(node), peers(node), node.promoter.clone(), lifecycle(node))
     });
     spawn(node, "attributes", move |node| {
         attributes::run(watch(node), proposer(node), config.attributes.clone())

@@ -114,6 +114,7 @@ fn promotion_retains_admission_of_old_members() {
         era: crate::standby::Era { number: 1 },
         voters: [NodeId(1)].into(),
         counted: [NodeId(1)].into(),
+        reinstated: Default::default(),
     }));
     assert!(run.machine.catalog().was_removed(NodeId(2)));
     assert_eq!(run.admitted(), ["a", "b"]);

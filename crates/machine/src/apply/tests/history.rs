@@ -62,6 +62,7 @@ impl Run {
             held_term: Term(1),
             era: crate::standby::Era::default().next(),
             counted: voters.clone(),
+            reinstated: Default::default(),
             voters,
         }));
         run

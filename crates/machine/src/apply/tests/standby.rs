@@ -45,7 +45,7 @@ fn five_nodes(level: Level) -> Run {
 }
 
 /// Like [`five_nodes`], but 3 and 4 are counted standbys.
-fn with_standbys() -> Run {
+pub(super) fn with_standbys() -> Run {
     let mut run = five_nodes(Level(5));
     for node in [3, 4] {
         assert!(join(&mut run, node, "west") && update(&mut run, node, MemberUpdate::CountStandby));
@@ -91,6 +91,23 @@ fn switchover_exchanges_roles_unless_aborted() {
 }
 
 #[test]
+fn voter_in_the_standby_zone_is_a_caution() {
+    let run = with_standbys();
+    let catalog = run.machine.catalog();
+    let warns = |plan: &PlanMembers| {
+        let cautions = crate::FaultTolerance::of(catalog, Some(plan), |_| true).cautions;
+        cautions.iter().any(|caution| caution.name() == "standby_zone")
+    };
+    let adding = |node: u64| PlanMembers {
+        before: ids(&[1, 2]),
+        voters: ids(&[1, 2, node]),
+        ..PlanMembers::default()
+    };
+    assert!(warns(&adding(3)));
+    assert!(!warns(&adding(5)) && !warns(&PlanMembers::switchover(catalog, "")));
+}
+
+#[test]
 fn removing_the_last_standby_frees_the_zone() {
     let mut run = with_standbys();
     for (node, learners) in [(3, &[4, 5][..]), (4, &[5])] {
@@ -122,6 +139,7 @@ fn promotion_starts_an_epoch_and_supersedes_the_rest() {
         era: Era { number: 1 },
         voters: ids(&[3, 4]),
         counted: ids(&[3, 4]),
+        reinstated: Default::default(),
     }));
     let catalog = run.machine.catalog();
     assert_eq!((catalog.epoch(), &catalog.voters), (2, &ids(&[3, 4])));

@@ -399,6 +399,7 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             era: crate::standby::Era { number: 1 },
             voters: [node].into(),
             counted: [node].into(),
+            reinstated: Default::default(),
         }),
         Body::SetLeaderZones(crate::topology::SetLeaderZones {
             zones: vec!["east".into()],

@@ -10,7 +10,7 @@ use store::log::Record;
 
 use super::Promoter;
 use super::log_view::LogView;
-use super::plan::names;
+use super::plan::{Plan, names};
 use crate::backup::catch_up::{LogPosition, later_pages};
 use crate::backup::{Bucket, Error, History, PageReader};
 use crate::raft;
@@ -24,30 +24,33 @@ pub(super) struct Extension {
     pub entries: u64,
     /// The last of them.
     last: Index,
-    /// The standbys that those entries remove from the cluster.
+    /// The absent standbys that those entries remove from the cluster.
     removed: BTreeSet<NodeId>,
+    /// Whether the log removes a standby that becomes a voter.
+    removes_voter: bool,
     pub warnings: Vec<String>,
 }
 
 impl Promoter {
     /// Adds to a dry run's report what the backup's entries would change.
-    pub(super) async fn preview_backup(&self, view: &LogView, report: &mut PromotionReport) {
-        let extension = self.read_backup(None, view).await;
+    pub(super) async fn preview_backup(&self, view: &LogView, plan: &Plan, report: &mut PromotionReport) {
+        let extension = self.read_backup(None, view, plan).await;
         if extension.entries > 0 {
             (report.backup_entries, report.held) = (extension.entries, extension.last);
             let warning = "the time and the offsets are those before the backup's entries are added";
             report.warnings.push(warning.to_owned());
         }
-        let removed = names(&view.catalog, &extension.removed);
-        report.voters.retain(|name| !removed.contains(name));
         report.warnings.extend(extension.warnings);
     }
 
     /// Reads the backup's newer entries, and appends them to the log if `era` is set.
-    pub(super) async fn read_backup(&self, era: Option<Era>, view: &LogView) -> Extension {
-        let mut extension = Extension::default();
+    pub(super) async fn read_backup(&self, era: Option<Era>, view: &LogView, plan: &Plan) -> Extension {
+        let mut extension = Extension {
+            removes_voter: !plan.reinstated.is_empty(),
+            ..Extension::default()
+        };
         if let Some(bucket) = self.bucket_for(view, &mut extension.warnings)
-            && let Err(error) = self.extend(bucket, era, view, &mut extension).await
+            && let Err(error) = self.extend(bucket, era, view, plan, &mut extension).await
         {
             extension.warnings.push(format!(
                 "the continuous backup may have newer entries, which are not included: {error}"
@@ -58,6 +61,10 @@ impl Promoter {
                 "the backup's entries remove {name} from the cluster, so it does not become a voter: join it again with \
                  an empty data directory"
             ));
+        }
+        if extension.removes_voter {
+            let warning = "the old voters have removed standbys that take part, and the promotion undoes that removal";
+            extension.warnings.push(warning.to_owned());
         }
         extension
     }
@@ -93,36 +100,26 @@ impl Promoter {
         bucket: &Bucket,
         era: Option<Era>,
         view: &LogView,
+        plan: &Plan,
         extension: &mut Extension,
     ) -> Result<(), Error> {
         let Some((mut previous, end, mut pages)) = self.list(bucket, view).await? else {
             return Ok(());
         };
         while let Some(mut page) = pages.next().await? {
-            let (removed, is_cut) = cut_at_removal(&mut page.records, self.group.node(), view);
-            let last = page
-                .records
-                .last()
-                .map_or(previous, |record| (record.index, record.term));
             let is_new = |record: &&Record| self.log.term_at(record.index) != Some(record.term);
-            let added = page.records.iter().filter(is_new).count() as u64;
-            if let Some(era) = era {
-                let appended = self.fence.force_append(era, previous, page.records, true).await;
-                appended.map_err(|error| Error::Incomplete(error.to_string()))?;
-                // The promotion plans from the applied catalog, which must therefore follow the added entries.
-                let applied = self.applied_state.applied.reach(last.0);
-                timeout(&self.environment, LISTING_TIME_MAX, applied).await.ok();
-            }
-            previous = last;
-            extension.entries += added;
-            extension.last = last.0;
-            extension.removed.extend(removed);
-            if is_cut {
-                let index = last.0.next();
-                return Err(Error::Incomplete(format!(
-                    "entry {index} removes this standby from the cluster. To keep the later entries, restore the backup \
-                     instead"
-                )));
+            let held_back = page.records.split_off(extension.committable(&page.records, view, plan));
+            for (records, are_committed) in [(page.records, true), (held_back, false)] {
+                let Some(last) = records.last().map(|record| (record.index, record.term)) else {
+                    continue;
+                };
+                let added = records.iter().filter(is_new).count() as u64;
+                if let Some(era) = era {
+                    self.append(era, previous, records, are_committed).await?;
+                }
+                previous = last;
+                extension.entries += added;
+                extension.last = last.0;
             }
         }
         if previous.0 < end {
@@ -133,23 +130,46 @@ impl Promoter {
         }
         Ok(())
     }
+
+    async fn append(
+        &self,
+        era: Era,
+        previous: (Index, Term),
+        records: Vec<Record>,
+        are_committed: bool,
+    ) -> Result<(), Error> {
+        let committed = records.last().map(|record| record.index).filter(|_| are_committed);
+        let appended = self.fence.force_append(era, previous, records, are_committed).await;
+        appended.map_err(|error| Error::Incomplete(error.to_string()))?;
+        if let Some(committed) = committed {
+            // The promotion plans from the applied catalog, which must therefore follow the added entries.
+            let applied = self.applied_state.applied.reach(committed);
+            timeout(&self.environment, LISTING_TIME_MAX, applied).await.ok();
+        }
+        Ok(())
+    }
 }
 
-/// Ends `records` before one that removes `candidate`. Returns the standbys that they then remove, and whether it cut them.
-fn cut_at_removal(records: &mut Vec<Record>, candidate: NodeId, view: &LogView) -> (BTreeSet<NodeId>, bool) {
-    let mut removed = BTreeSet::new();
-    for position in 0..records.len() {
-        let Some(members) = raft::members_of(records[position].clone()) else {
-            continue;
-        };
-        let is_removed = |node: &NodeId| !members.nodes.contains_key(node);
-        if is_removed(&candidate) {
-            records.truncate(position);
-            return (removed, true);
+impl Extension {
+    /// Returns the number of `records` that may be applied before the promotion is committed.
+    ///
+    /// The removal of a new voter must wait for the promotion that undoes it. An interrupted attempt then leaves a catalog in
+    /// which that node is still a standby.
+    fn committable(&mut self, records: &[Record], view: &LogView, plan: &Plan) -> usize {
+        if self.removes_voter {
+            return 0;
         }
-        let standbys = view.standbys().iter().copied();
-        let joined = standbys.filter(|node| view.tail.members.nodes.contains_key(node));
-        removed = joined.filter(is_removed).collect();
+        for (position, record) in records.iter().enumerate() {
+            let Some(members) = raft::members_of(record.clone()) else {
+                continue;
+            };
+            let removed = view.removed_from(&members);
+            if !removed.is_disjoint(&plan.voters) {
+                self.removes_voter = true;
+                return position;
+            }
+            self.removed = removed;
+        }
+        records.len()
     }
-    (removed, false)
 }

@@ -43,7 +43,7 @@ impl Promoter {
         if request.is_dry_run {
             let mut report = self.report(&view, &plan, &surveyed);
             report.missing_statement = missing_statement;
-            self.preview_backup(&view, &mut report).await;
+            self.preview_backup(&view, &plan, &mut report).await;
             return Ok(report);
         }
         if let Some(reason) = missing_statement {
@@ -55,9 +55,9 @@ impl Promoter {
         let promised = self.collect_promises(era, &view, &surveyed).await;
         let promised_at = self.environment.clock.now();
         let view = self.log_view().await?;
-        self.require_majority(&view, &promised)?;
+        let plan = self.require_majority(&view, &promised)?;
         self.outwait_old_leader(&view, promised_at).await;
-        let extension = self.read_backup(Some(era), &view).await;
+        let extension = self.read_backup(Some(era), &view, &plan).await;
         // The backup's entries can include changes of the members.
         let finished = self.finish(era, &request, &promised).await;
         let mut report = finished.map_err(|error| {
@@ -118,7 +118,7 @@ impl Promoter {
         promises.into_iter().flatten().chain([own]).collect()
     }
 
-    fn require_majority(&self, view: &LogView, promised: &[StandbyState]) -> Result<(), PromotionError> {
+    fn require_majority(&self, view: &LogView, promised: &[StandbyState]) -> Result<Plan, PromotionError> {
         let contended = |reason: String| PromotionError::Contended { reason };
         let (index, term) = view.tail.last;
         if let Some(later) = promised.iter().find(|state| state.rank() > (term, index)) {
@@ -126,8 +126,7 @@ impl Promoter {
             return Err(contended(format!("{name} has received further entries: try again")));
         }
         let plan = self.plan(view, promised);
-        plan.map(drop)
-            .map_err(|error| contended(format!("too few standbys have promised the new epoch; {error}")))
+        plan.map_err(|error| contended(format!("too few standbys have promised the new epoch; {error}")))
     }
 
     /// Waits until a leader that enforces the bound on the loss has stopped serving.
@@ -190,6 +189,7 @@ impl Promoter {
                     era,
                     voters: plan.voters.clone(),
                     counted: plan.counted.clone(),
+                    reinstated: plan.reinstated.clone(),
                 };
                 // A later time could revert an unconfirmed upgrade before the entry has lifted its deadline.
                 let entry = Entry {
@@ -201,6 +201,9 @@ impl Promoter {
         }
         let mut nodes = view.tail.members.nodes.clone();
         nodes.retain(|node, _| !plan.dead.contains(node));
+        for (node, standby) in &plan.reinstated {
+            nodes.insert(*node, standby.registration.peer_address.clone());
+        }
         let voters = plan.voter_sets();
         let index = records.last().map_or(held, |record| record.index).next();
         records.push(raft::record_of_members(index, term, Members { voters, nodes })?);

@@ -9,7 +9,7 @@ use store::log::Log;
 
 use super::{Promoter, refused};
 use crate::limits::RECOVERY_READ_BYTES;
-use crate::raft::{self, LogTail};
+use crate::raft::{self, LogTail, Members};
 use crate::state::applied_state::AppliedSummary;
 use crate::storage::error::StorageError;
 
@@ -30,6 +30,13 @@ impl LogView {
     /// Returns the standbys that may take part.
     pub fn standbys(&self) -> &BTreeSet<NodeId> {
         &self.catalog.cluster.standby.nodes
+    }
+
+    /// Returns the standbys that `members` lacks, although they have joined according to the applied entries.
+    pub fn removed_from(&self, members: &Members) -> BTreeSet<NodeId> {
+        let mut joined = self.standbys() & &self.catalog.learners;
+        joined.retain(|node| !members.nodes.contains_key(node));
+        joined
     }
 
     fn read(log: &Log, summary: &AppliedSummary, tail: LogTail) -> Result<LogView, StorageError> {

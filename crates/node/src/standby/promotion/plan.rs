@@ -1,7 +1,8 @@
 //! Decides a promotion from the winning log and the responses of the other standbys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use machine::standby::Reinstated;
 use machine::{Catalog, NodeId, PromotionError};
 
 use super::log_view::LogView;
@@ -13,6 +14,8 @@ pub struct Plan {
     pub counted: BTreeSet<NodeId>,
     /// The members that are removed.
     pub dead: BTreeSet<NodeId>,
+    /// The standbys whose removal is undone.
+    pub reinstated: BTreeMap<NodeId, Reinstated>,
 }
 
 impl Plan {
@@ -24,9 +27,12 @@ impl Plan {
                 voters: promotion.voters.clone(),
                 counted: promotion.counted.clone(),
                 dead: promotion.recovery.dead.clone(),
+                reinstated: promotion.reinstated.clone(),
             },
             None => {
-                let is_member = |node: &NodeId| view.tail.members.nodes.contains_key(node);
+                let reinstated = reinstated(view, present);
+                let is_member =
+                    |node: &NodeId| view.tail.members.nodes.contains_key(node) || reinstated.contains_key(node);
                 let standbys: BTreeSet<NodeId> = view.standbys().iter().copied().filter(is_member).collect();
                 let members = catalog.cluster.nodes.keys().copied();
                 let is_lost = |node: &NodeId| catalog.voters.contains(node) || !catalog.is_with_standbys(*node);
@@ -36,6 +42,7 @@ impl Plan {
                     dead: members
                         .filter(|node| !standbys.contains(node) && is_lost(node))
                         .collect(),
+                    reinstated,
                 }
             }
         };
@@ -108,6 +115,23 @@ impl Plan {
             )
         })
     }
+}
+
+/// Returns all standbys that the unapplied entries remove, if one of them takes part. The absent ones thus still count towards
+/// the majority.
+fn reinstated(view: &LogView, present: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Reinstated> {
+    let removed = view.removed_from(&view.tail.members);
+    if removed.is_disjoint(present) {
+        return BTreeMap::new();
+    }
+    let records = |node: NodeId| {
+        let standby = Reinstated {
+            registration: view.catalog.cluster.nodes.get(&node)?.clone(),
+            attributes: view.catalog.member_attributes(node),
+        };
+        Some((node, standby))
+    };
+    removed.into_iter().filter_map(records).collect()
 }
 
 pub fn names(catalog: &Catalog, nodes: &BTreeSet<NodeId>) -> Vec<String> {

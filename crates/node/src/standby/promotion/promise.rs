@@ -60,6 +60,18 @@ impl Promoter {
         Era::of(term.unwrap_or_default())
     }
 
+    /// Returns the reason for the removal of `node`, unless a promotion that this node has yet to apply may undo it.
+    pub fn removal_reason(&self, node: NodeId) -> Option<String> {
+        if !self.applied_state.catalog().was_removed(node) {
+            return None;
+        }
+        // The catalog is read again, because it must be at least as new as the era.
+        let is_settled = self.applied_era() >= self.fence.entered();
+        let catalog = self.applied_state.catalog();
+        let is_final = is_settled || catalog.supersession(node).is_some();
+        (is_final && catalog.was_removed(node)).then(|| catalog.removal_reason(node))
+    }
+
     /// Returns the promise that keeps this node from following the old voters, while no candidate has used it.
     pub fn open_promise(&self) -> Option<Promise> {
         let last = self.maintenance.lifecycle().promises().last();

@@ -18,7 +18,7 @@ impl Promoter {
         let deadlines = deadlines.filter(|(_, state)| state.deadline.is_some());
         let absent = view.standbys().difference(&plan.voters);
         let absent = absent
-            .filter(|node| view.tail.members.nodes.contains_key(node))
+            .filter(|node| view.tail.members.nodes.contains_key(node) || plan.reinstated.contains_key(node))
             .map(|node| {
                 let name = catalog.node_name(*node);
                 format!("{name} does not take part. It becomes a voter if it returns and can follow the new history")

@@ -1,5 +1,6 @@
 //! Standbys, switchovers and promotions, with three voters in one region and three standbys in another.
 
+mod backup;
 mod lag;
 mod promotion;
 mod switchover;
@@ -8,7 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use environment::timeout;
-use machine::{Catalog, NodeId, PromotionError, PromotionReport, PromotionRequest, Requester};
+use machine::{
+    Body, Catalog, ChangeSetting, NodeId, PromotionError, PromotionReport, PromotionRequest, Requester, Setting,
+};
 use node::{Config, ExitReason};
 use sim_world::{Host, MILLISECOND};
 
@@ -113,4 +116,25 @@ fn request(destroyed: &[&str]) -> PromotionRequest {
 
 async fn promote(at: &Member) -> Result<PromotionReport, PromotionError> {
     at.cluster.promote_standbys(request(&["east"])).await
+}
+
+fn has_promised(regions: &Regions, standby: usize) -> bool {
+    let world = &regions.west[standby];
+    let path = world.data(STANDBYS[standby]).join(node::PROMISES_FILE);
+    world
+        .environment
+        .disk
+        .read_whole(&path, 1024)
+        .is_ok_and(|text| !text.is_empty())
+}
+
+async fn set_bound(regions: &Regions, voters: &[Member; 3], bound_ms: u64) {
+    let change = ChangeSetting {
+        setting: Setting::StandbyLagMaxMs,
+        value: Some(bound_ms),
+    };
+    regions
+        .east
+        .propose(&voters.each_ref(), Body::ChangeSetting(change))
+        .await;
 }

@@ -1,43 +1,17 @@
 //! Promotions after the loss of the voters.
 
-use std::time::Duration;
-
 use futures::FutureExt;
 use futures::future::{join, select};
-use machine::{
-    Body, ChangeSetting, Code, Consistency, PlanApplication, PlanMembers, PlanWithSafeguards, PromotionError,
-    PromotionRequest, Safeguards, Setting,
-};
+use machine::{Body, Consistency, PlanMembers, PromotionError, PromotionRequest, Recover};
 use node::ExitReason;
-use sim_world::{Rng, SimBucket};
 
-use super::{Regions, ids, promote, request};
-use crate::simulation::{Hosts, simulate_hosts};
-use crate::world::{Member, manifest, stop, total};
+use super::{Regions, has_promised, ids, promote, request, set_bound};
+use crate::recovery::{collect, planned_log};
+use crate::simulation::simulate_hosts;
+use crate::world::{stop, total};
 
 fn is_refused<T>(result: &Result<T, PromotionError>) -> bool {
     matches!(result, Err(PromotionError::Refused { .. }))
-}
-
-fn has_promised(regions: &Regions, standby: usize) -> bool {
-    let world = &regions.west[standby];
-    let path = world.data(super::STANDBYS[standby]).join(node::PROMISES_FILE);
-    world
-        .environment
-        .disk
-        .read_whole(&path, 1024)
-        .is_ok_and(|text| !text.is_empty())
-}
-
-async fn set_bound(regions: &Regions, voters: &[Member; 3], bound_ms: u64) {
-    let change = ChangeSetting {
-        setting: Setting::StandbyLagMaxMs,
-        value: Some(bound_ms),
-    };
-    regions
-        .east
-        .propose(&voters.each_ref(), Body::ChangeSetting(change))
-        .await;
 }
 
 #[test]
@@ -218,84 +192,34 @@ fn old_region_cannot_dismiss_promoted_nodes() {
     });
 }
 
-fn with_backup(hosts: Hosts) -> Regions {
-    let bucket = SimBucket::new(Rng::new(1, "bucket"));
-    Regions::with(hosts, move |host, world, config| {
-        config.backup = Some(node::backup::Options {
-            store: bucket.client(host, &world.environment),
-            destination: "sim://bucket".to_owned(),
-            is_encrypted: false,
-            retention: Duration::from_secs(3600),
-            snapshot_interval: Duration::from_secs(3600),
-            snapshot_log_bytes_min: 1 << 30,
-            scrub_bytes: 1 << 30,
-            copies_offloaded: false,
-        });
-    })
-}
-
 #[test]
-fn backup_supplies_newer_entries_and_deadline_is_lifted() {
+fn offline_recovery_starts_above_a_promised_era() {
     simulate_hosts(async |hosts| {
-        let regions = with_backup(hosts);
-        let (east, west) = regions.start().await;
-        let world = &regions.east;
+        let regions = Regions::new(hosts);
+        let (east, [d, e, f]) = regions.start().await;
+        set_bound(&regions, &east, 50_000).await;
+        regions.east.settled(&[&east[0], &d, &e, &f]).await;
         regions.link_all(false);
-        let plan = PlanWithSafeguards {
-            plan: PlanApplication {
-                manifest: manifest(2),
-                code: Code::Native,
-                finalize: false,
-            },
-            safeguards: Safeguards {
-                confirm_within_ms: Some(30_000),
-                ..Safeguards::default()
-            },
-        };
-        world.propose(&east.each_ref(), Body::PlanWithSafeguards(plan)).await;
-        world
-            .until(&east[0], "the upgrade", |_, it| it.deadline().is_some())
-            .await;
-        assert_eq!(world.add(&east.each_ref(), 1).await, "7");
-        regions.pass(5).await;
-        for member in east {
+        let promised = regions.east.wait_for("the promise", || has_promised(&regions, 1));
+        select(Box::pin(promote(&d)), Box::pin(promised)).await;
+        let dead = ids(east.iter().chain([&d, &f]));
+        for member in [e, d, f] {
             stop(member).await;
         }
-        regions.pass(60).await;
-        let report = promote(&west[1]).await.unwrap();
-        assert!(report.backup_entries > 0 && report.warnings.is_empty(), "{report:?}");
-        assert_eq!(report.lifted_deadlines.len(), 1);
-        assert_eq!(world.add(&west.each_ref(), 1).await, "9", "version 2 is still active");
-    });
-}
-
-#[test]
-fn dry_run_predicts_the_backups_removal_of_a_standby() {
-    simulate_hosts(async |hosts| {
-        let regions = with_backup(hosts);
-        let (east, [d, _e, f]) = regions.start().await;
-        regions.link(2, false);
-        regions.east.add(&east.each_ref(), 1).await;
-        regions.pass(1).await;
-        regions.link_all(false);
-        let (world, node) = (&regions.east, f.cluster.status().node);
-        let plan = PlanMembers::without(&east[0].cluster.catalog(), node, "unreachable");
-        world.propose(&east.each_ref(), Body::PlanMembers(plan)).await;
-        world.until(&east[0], "the removal", |_, it| it.was_removed(node)).await;
-        regions.pass(5).await;
-        for member in east {
-            stop(member).await;
-        }
-        regions.pass(60).await;
-        let dry_run = PromotionRequest {
-            is_dry_run: true,
-            ..request(&["east"])
+        let world = &regions.west[1];
+        let survivor = collect(world, "e").await;
+        let how = Recover {
+            survivor: survivor.node,
+            dead,
+            held: survivor.last.0,
+            committed: survivor.committed,
+            reason: String::new(),
         };
-        let preview = d.cluster.promote_standbys(dry_run).await.unwrap();
-        let report = promote(&d).await.unwrap();
-        assert_eq!((&preview.voters, preview.held), (&report.voters, report.held));
-        for warnings in [preview.warnings, report.warnings] {
-            assert!(warnings.iter().any(|it| it.contains("remove f")), "{warnings:?}");
-        }
+        let (data, planned) = (world.data("e"), planned_log(&survivor));
+        let recovered = node::recover(&world.environment, world.backend(), &data, planned, how);
+        recovered.await.unwrap();
+        let e = world.start("e", &[1], None).await;
+        assert_eq!(world.add(&[&e], 1).await, "6");
+        assert_eq!(machine::standby::Era::of(e.cluster.status().term).number, 1);
     });
 }
