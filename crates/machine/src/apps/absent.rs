@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::report::settle_readiness;
 use crate::{
-    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Stage, TimeMs, refused,
+    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Stage, Subject, TimeMs,
+    refused,
 };
 
 /// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
@@ -45,7 +46,7 @@ pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, r
     if nodes.is_empty() {
         return refused("step_refused", "specify at least one voter to exclude");
     }
-    let awaited = catalog.required_voters(id);
+    let awaited = catalog.required_nodes(id);
     let heard = nodes
         .iter()
         .find(|node| !awaited.contains(node) || change.readiness.contains_key(node));
@@ -73,6 +74,21 @@ fn leaves_majority(catalog: &Catalog, id: ChangeId, nodes: &BTreeSet<NodeId>) ->
 }
 
 impl Catalog {
+    /// Returns the members that must be ready before a change can switch. A security change also waits for the standbys,
+    /// because they cannot catch up if it locks them out.
+    pub(crate) fn required_nodes(&self, id: ChangeId) -> BTreeSet<NodeId> {
+        let mut nodes = self.required_voters(id);
+        if self
+            .changes
+            .get(&id)
+            .is_some_and(|change| matches!(change.subject, Subject::Security(_)))
+        {
+            let is_awaited = |node: &&NodeId| self.absent.get(&id).is_none_or(|absent| !absent.contains(node));
+            nodes.extend(self.cluster.standby.nodes.iter().filter(is_awaited));
+        }
+        nodes
+    }
+
     /// Returns the voters that must be ready before a change can switch.
     #[must_use]
     pub fn required_voters(&self, id: ChangeId) -> BTreeSet<NodeId> {

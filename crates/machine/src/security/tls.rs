@@ -2,8 +2,8 @@
 //! authorities (CAs).
 //!
 //! Certificates and keys are stored in each node's files. The log contains the cluster-wide settings: whether TLS is
-//! required, which CAs are trusted in addition to those in the files, and which are distrusted. Every voter reports
-//! whether it, and the clients that have recently connected to it, could work with the planned settings.
+//! required, which CAs are trusted in addition to those in the files, and which are distrusted. Every voter and
+//! standby reports whether it, and the clients that have recently connected to it, could work with the planned settings.
 
 use crate::change::lifecycle;
 use crate::log::codec::Codec;
@@ -64,7 +64,7 @@ pub(crate) fn settle(catalog: &mut Catalog, index: Index, time: TimeMs) {
     let Some((id, change, _)) = catalog.security_change() else {
         return;
     };
-    let is_ready = unready_voters(catalog, id, change).is_empty();
+    let is_ready = unready_nodes(catalog, id, change).is_empty();
     let (stage, what) = match (change.stage, is_ready) {
         (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others: false }),
         (Stage::Ready, false) => (Stage::Preparing, ChangeEventKind::SecurityWaits),
@@ -76,9 +76,9 @@ pub(crate) fn settle(catalog: &mut Catalog, index: Index, time: TimeMs) {
     catalog.record_event(id, (index, time), what);
 }
 
-fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
+fn unready_nodes(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
     let since = change.history.last().map_or(TimeMs(0), |event| event.time);
-    let waits = catalog.required_voters(id).into_iter().filter_map(|node| {
+    let waits = catalog.required_nodes(id).into_iter().filter_map(|node| {
         let reason = match change.readiness.get(&node) {
             Some(Readiness::Ready { .. }) => return None,
             Some(Readiness::Failed { reason }) => reason.clone(),
@@ -99,7 +99,7 @@ fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Block
 pub(crate) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report {
     match change.stage {
         Stage::Preparing | Stage::Ready => {
-            let blockers = unready_voters(catalog, id, change);
+            let blockers = unready_nodes(catalog, id, change);
             // Only a readiness report moves the change to `Ready`. It is still `Preparing` if its last blocker was a
             // voter that has been excluded or removed, and every release accepts the switch at that stage too.
             let due = blockers.is_empty().then_some(Step::Switch);
@@ -128,7 +128,7 @@ pub(crate) fn perform_step(
     } = security_change.clone();
     match step {
         Step::Switch => {
-            if let Some(blocker) = unready_voters(catalog, id, change).first() {
+            if let Some(blocker) = unready_nodes(catalog, id, change).first() {
                 let message = format!("change {id} cannot take effect: {}", blocker.kind);
                 return Err(refused("change_blocked", message));
             }

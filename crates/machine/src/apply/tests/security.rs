@@ -109,6 +109,22 @@ fn switch_is_due_without_excluded_or_removed_voter() {
 }
 
 #[test]
+fn switch_waits_for_standbys_unless_excluded() {
+    let mut run = super::standby::with_standbys();
+    let Decision::Planned(change) = run.control(tls_only(true)) else {
+        panic!("the plan was rejected");
+    };
+    (1..=3).for_each(|node| run.report_readiness(node, change, ""));
+    assert_eq!(run.step(change, Step::Switch), "change_blocked");
+    let nodes = [NodeId(4)].into();
+    run.control(Body::ProceedWithout(ProceedWithout { change, nodes }));
+    run.report_readiness(3, change, "it has no certificate");
+    assert_eq!(run.step(change, Step::Switch), "change_blocked");
+    run.report_readiness(3, change, "");
+    assert_eq!(run.step(change, Step::Switch), "done");
+}
+
+#[test]
 fn security_changes_run_one_at_a_time() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(true)) else {
