@@ -28,6 +28,7 @@ class Cluster:
         self.directory = Path(self._resources.enter_context(tempfile.TemporaryDirectory()))
         # The addresses of each member, by the name of the port.
         self.nodes: dict[str, dict[str, str]] = {}
+        self.standbys: set[str] = set()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         # The credentials of the CLI and of status requests.
         self.token_file: Path | None = None
@@ -41,9 +42,11 @@ class Cluster:
                 self.stop(name, kill=True)
 
     def start(self, name: str, *flags: str, binary: str | None = None) -> None:
-        """Starts a voter, or restarts it on the same ports, and waits until the cluster has settled."""
+        """Starts a member, or restarts it on the same ports, and waits until the cluster has settled."""
         command = [binary or self.binary, "serve", "--json", "--until-stdin-ends", "--name", name, "--data", name]
         command += ["--log-segment-bytes", "8MiB", *flags]
+        if "--standby" in flags:
+            self.standbys.add(name)
         if name not in self.nodes:
             if self.processes:
                 command += ["--join", self.nodes[next(iter(self.processes))]["peer"]]
@@ -78,7 +81,7 @@ class Cluster:
                 return None
             for status in statuses:
                 voters = {member["name"] for member in status["members"] if member["voter"]}
-                if status["level"] == 0 or voters != set(self.nodes):
+                if status["level"] == 0 or voters != set(self.nodes) - self.standbys:
                     return None
             if target is None:
                 # The log now contains the final membership. The target is fixed, because clients may keep writing.

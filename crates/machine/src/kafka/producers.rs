@@ -118,7 +118,7 @@ impl ApplyContext<'_, '_> {
         }
         let producer = Producer {
             principal: principal.to_owned(),
-            used: self.machine.time(),
+            used: self.time_of_use(),
             has_full_history: true,
         };
         self.put(&key, &producer)
@@ -135,8 +135,12 @@ impl ApplyContext<'_, '_> {
         (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64)
     }
 
+    fn time_of_use(&self) -> TimeMs {
+        self.machine.catalog.time_of_use(self.machine.time())
+    }
+
     fn record_use(&mut self, id: u64, caller: Option<&Caller>, is_whole: bool) -> Result<(), StateError> {
-        let (principal, used) = (name_of(caller).to_owned(), self.machine.time());
+        let (principal, used) = (name_of(caller).to_owned(), self.time_of_use());
         self.put(
             &Kind::Producer.key(&[&id.to_be_bytes()]),
             &Producer {
@@ -212,7 +216,7 @@ impl ApplyContext<'_, '_> {
         (appended.base, appended.count) = (base, count - self.commands_left);
         self.remember_batch(&key, batches, appended)?;
         match known {
-            Some(known) if known.used == self.machine.time() => return Ok(base),
+            Some(known) if known.used == self.time_of_use() => return Ok(base),
             Some(_) => {}
             None => drop(self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?),
         }
@@ -220,7 +224,7 @@ impl ApplyContext<'_, '_> {
         Ok(base)
     }
 
-    /// Checks that a batch continues its producer's sequence. A gap that a promotion has caused fences the producer.
+    /// Checks that a batch continues its producer's sequence. After a promotion, it must start a new epoch.
     fn require_sequence(
         &self,
         id: u64,
@@ -229,16 +233,15 @@ impl ApplyContext<'_, '_> {
         batch: &Appended,
     ) -> Result<(), KafkaError> {
         let catalog = &self.machine.catalog;
-        let checked = batch.require_after(last, known.is_some_and(|known| known.has_full_history));
-        let has_lost_batches = match known {
-            Some(known) => checked.is_err() && catalog.was_promoted_since(known.used),
-            None => batch.first > 0 && catalog.has_lost_producer(id, i64::MAX as u64),
+        let precedes_promotion = match known {
+            Some(known) => catalog.was_promoted_since(known.used),
+            None => catalog.issued_before_promotion(id, i64::MAX as u64).is_some(),
         };
-        if has_lost_batches {
-            Err(promotion::fenced())
-        } else {
-            checked
+        let starts_epoch = batch.first == 0 && batch.epoch > last.map_or(0, |last| last.epoch);
+        if precedes_promotion && !starts_epoch {
+            return Err(promotion::fenced());
         }
+        batch.require_after(last, known.is_some_and(|known| known.has_full_history))
     }
 
     fn remember_batch(&mut self, key: &[u8], mut batches: Vec<Appended>, new: Appended) -> Result<(), StateError> {

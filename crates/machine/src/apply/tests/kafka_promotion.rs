@@ -56,11 +56,24 @@ fn idempotent_producer_is_fenced_if_it_lost_batches() {
 }
 
 #[test]
-fn idempotent_producer_without_a_loss_continues() {
+fn idempotent_producer_is_fenced_without_a_gap() {
     let mut old = cluster();
-    let producer = old.operate(Operation::NewProducer).unwrap();
-    old.operate(batch(producer, 0, 0)).unwrap();
+    let [active, idle] = [(); 2].map(|()| old.operate(Operation::NewProducer).unwrap());
+    old.operate(batch(active, 0, 0)).unwrap();
     let mut new = old.promoted();
-    assert_eq!(new.operate(batch(producer, 0, 0)), Ok(0));
-    assert_eq!(new.operate(batch(producer, 0, 2)), Ok(2));
+    assert_eq!(new.operate(batch(active, 0, 0)), Ok(0), "a retry is still recognized");
+    for (producer, first) in [(active, 2), (idle, 0), (idle, 2)] {
+        assert_eq!(
+            new.operate(batch(producer, 0, first)),
+            Err(Code::INVALID_PRODUCER_EPOCH)
+        );
+    }
+    let started = new.operate(Operation::NewProducer).unwrap();
+    for (producer, epoch) in [(active, 1), (started, 0)] {
+        assert!(
+            [0, 2]
+                .into_iter()
+                .all(|first| new.operate(batch(producer, epoch, first)).is_ok())
+        );
+    }
 }
