@@ -88,7 +88,14 @@ fn cautions(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<Caution> {
     let needed = needed.map(|(zone, _)| Caution::Zone {
         zone: (*zone).to_owned(),
     });
-    halves(catalog, voters, &zones).into_iter().chain(needed).collect()
+    // After a switchover, the other zone has the standbys.
+    let (distant, near): (Vec<NodeId>, Vec<NodeId>) = voters.iter().partition(|node| catalog.is_with_standbys(**node));
+    let distant = distant.into_iter().filter(|_| !near.is_empty());
+    let distant = distant.map(|node| Caution::WithStandbys {
+        node: catalog.named(node),
+    });
+    let halves = halves(catalog, voters, &zones);
+    halves.into_iter().chain(needed).chain(distant).collect()
 }
 
 /// Returns a partition of an even number of voters that leaves neither half with a quorum. Prefers a partition along

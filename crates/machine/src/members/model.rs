@@ -267,10 +267,13 @@ pub enum Caution {
         /// The zone's name.
         zone: String,
     },
+    /// This voter is in the standbys' zone.
+    WithStandbys { node: NamedNode },
 }
 variants!(Caution {
     1 Halves { one, other },
     2 Zone { zone },
+    3 WithStandbys { node },
 });
 
 impl Caution {
@@ -280,6 +283,7 @@ impl Caution {
         match self {
             Caution::Halves { .. } => "halves",
             Caution::Zone { .. } => "zone",
+            Caution::WithStandbys { .. } => "standby_zone",
         }
     }
 }
@@ -297,6 +301,11 @@ impl fmt::Display for Caution {
             Caution::Zone { zone } => write!(
                 formatter,
                 "if zone {zone} is lost, the remaining voters have no quorum: spread the voters over three zones"
+            ),
+            Caution::WithStandbys { node } => write!(
+                formatter,
+                "{node} is in the standbys' zone: as a voter it can delay writes, and a promotion of the standbys removes \
+                 it; to move the service to that zone, use `seachange standby switch`"
             ),
         }
     }

@@ -296,8 +296,8 @@ pub struct MembersStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MembersCaution {
-    /// The kind of weakness: `halves` (the number of voters is even) or `zone` (the loss of one zone would stop the
-    /// cluster).
+    /// The kind of weakness: `halves` (the number of voters is even), `zone` (the loss of one zone would stop the
+    /// cluster) or `standby_zone` (a voter is in the standbys' zone).
     pub name: String,
     /// A human-readable description.
     pub what: String,
