@@ -163,6 +163,8 @@ async fn lost_region_is_replaced_and_returns() {
     for node in WEST {
         cluster.restart(node).await.unwrap();
     }
+    // Without a leader, a standby cannot tell whether the caller has since been granted the right.
+    operator.fails(&promote, "unavailable");
     admin.fails(&promote[..2], "--destroyed east");
     let preview = admin.json(&[&promote[..], &["--dry-run"]].concat());
     let report = admin.json(&promote);

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, assert_mentions, program};
-use crate::signed::Certificates;
+use crate::served::json_of;
+use crate::signed::{AuthenticatedCli, Certificates};
 use crate::wait::until;
 
 const BOUND: &str = "standby-lag-max-ms";
@@ -55,5 +56,19 @@ async fn administrator_ends_a_suspension() {
     // An absent standby does not prevent a rolling restart.
     let steps = line.ok(&["roll", "--dry-run", "--allow-outage"]);
     assert_mentions(&steps, &["skipping the standby c"]);
+
+    // It does hold up a TLS change, which could lock it out.
+    let (ca, token) = (certificates.path("ca.crt"), certificates.path("admin"));
+    let other = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
+    let requiring = tokio::task::spawn_blocking(move || other.ok(&["tls", "require"]));
+    let waiting = || json_of(&line.run(&["status", "--json"]).out)["other_changes"][0].clone();
+    until(&environment, "the standby to be the only blocker", || {
+        waiting()["blockers"].as_array().is_some_and(|it| it.len() == 1)
+    })
+    .await;
+    let change = waiting()["id"].to_string();
+    assert_mentions(&line.run(&["status"]).out, &[&format!("proceed-without {change} c")]);
+    line.ok(&["change", "proceed-without", &change, "c"]);
+    requiring.await.unwrap();
     cluster.stop().await;
 }

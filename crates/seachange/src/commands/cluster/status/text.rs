@@ -1,6 +1,6 @@
 use client::health::describe_backup;
 use client::health::format::{bytes, duration, timer_count};
-use client::wire::{BackupStatus, ChangeRecord, ClusterOverview, HealthCode, MemberHealth, Role};
+use client::wire::{BackupStatus, ChangeRecord, ChangeSummary, ClusterOverview, HealthCode, MemberHealth, Role};
 
 use super::view::{ApplicationView, RollView, View};
 use crate::cli::output::{date, grouped, table};
@@ -57,8 +57,10 @@ pub(super) fn describe(view: &View) -> String {
         let describe = |warning| format!("Warning: {warning}. See `seachange app show {}`.", app.name);
         parts.extend(app.warnings.iter().map(describe));
     }
-    if !view.changes.is_empty() {
-        parts.push(view.changes.iter().map(change).collect::<Vec<_>>().join("\n"));
+    let changes = view.changes.iter().map(change);
+    let changes = Vec::from_iter(changes.chain(view.other_changes.iter().map(other_change)));
+    if !changes.is_empty() {
+        parts.push(changes.join("\n"));
     }
     parts.extend(state_size(overview));
     parts.extend(timers(overview));
@@ -159,6 +161,12 @@ fn change(change: &ChangeRecord) -> String {
         "change {}: {} version {from}{}, {}",
         change.id, change.application, change.to, change.stage
     )
+}
+
+fn other_change(change: &ChangeSummary) -> String {
+    let heading = format!("change {}: {}, {}", change.id, change.subject, change.stage);
+    let blockers = change.blockers.iter().map(|blocker| format!("  {}", blocker.what));
+    Vec::from_iter(std::iter::once(heading).chain(blockers)).join("\n")
 }
 
 fn timers(overview: &ClusterOverview) -> Vec<String> {

@@ -1,7 +1,11 @@
 //! The output of `seachange status`: a health report, and the applications and changes.
 
+use std::time::Duration;
+
 use client::Admin;
-use client::wire::{ChangeRecord, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth};
+use client::wire::{
+    ChangeRecord, ChangeSummary, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth,
+};
 use environment::Environment;
 use serde::Serialize;
 use server::operator::health::{Listings, check_directly, has_stall};
@@ -9,6 +13,9 @@ use server::operator::health::{Listings, check_directly, has_stall};
 use crate::cli::connection::explain;
 use crate::commands::apps::warnings;
 use crate::commands::cluster::health;
+
+/// The time after which the status is shown without the changes of other kinds.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of a cluster. Its JSON form is the output of `status --json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -23,6 +30,9 @@ pub(super) struct View {
     pub applications: Vec<ApplicationView>,
     /// Changes in progress.
     pub changes: Vec<ChangeRecord>,
+    /// Changes in progress that are not application changes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_changes: Vec<ChangeSummary>,
     /// Progress of `seachange roll`, if a rolling restart is in progress.
     pub roll: Option<RollView>,
     #[serde(skip)]
@@ -90,7 +100,16 @@ impl View {
                 (health::more_complete(from_node, direct), listings)
             }
         };
-        Ok(View::of(report, listings, environment.clock.wall_ms()))
+        let listed = environment::timeout(environment, LISTING_TIMEOUT, admin.here().change_summaries()).await;
+        let mut other_changes = listed
+            .ok()
+            .and_then(Result::ok)
+            .map_or_else(Vec::new, |list| list.changes);
+        other_changes.retain(|change| change.kind != "application" && !change.stage.is_final());
+        Ok(View {
+            other_changes,
+            ..View::of(report, listings, environment.clock.wall_ms())
+        })
     }
 
     pub fn of(report: HealthReport, listings: Listings, now_ms: u64) -> View {
@@ -108,6 +127,7 @@ impl View {
             problems: problems.map(health::summary).collect(),
             applications: applications.collect(),
             changes: changes.collect(),
+            other_changes: Vec::new(),
             roll: report.rolling_since_ms.map(roll),
             overview: report.overview,
             findings: report.findings,
