@@ -385,11 +385,13 @@ impl RaftNetworkV2<Types> for Network {
 mod tests {
     use environment::real;
     use machine::ClusterId;
+    use machine::standby::Era;
     use openraft::Snapshot;
 
     use super::*;
     use crate::metrics::Metrics;
     use crate::peer::frames::Welcome;
+    use crate::state::promises::{Promise, Promises};
 
     const CLUSTER: ClusterId = ClusterId(7);
 
@@ -428,15 +430,12 @@ mod tests {
         }
     }
 
-    /// openraft treats the returned vote as confirmation that this node is still the leader, and serves reads on that
-    /// basis.
-    #[tokio::test]
-    async fn snapshot_response_contains_peers_actual_vote() {
+    /// Returns the client of node 1 for a node 2 that follows a leader with the vote `new`.
+    async fn connect(
+        new: VoteOf<Types>,
+        promised: PromisedEra,
+    ) -> impl RaftNetworkV2<Types, SnapshotData = Arc<Header>> {
         let environment = real::environment();
-        let (old, new) = (
-            VoteOf::<Types>::new_committed(1, 1),
-            VoteOf::<Types>::new_committed(2, 3),
-        );
         let listener = environment.network.bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().to_string();
         let spawner = environment.clone();
@@ -454,9 +453,43 @@ mod tests {
             metrics,
             machine::LEVEL_MAX,
         );
-        let (callers, promised) = (Callers::new(peers), PromisedEra::default());
+        let callers = Callers::new(peers);
         let mut factory = NetworkFactory(callers, Arc::default(), Arc::default(), Arc::default(), promised);
-        let mut network = factory.new_client(2, &BasicNode::new(address)).await;
+        factory.new_client(2, &BasicNode::new(address)).await
+    }
+
+    #[tokio::test]
+    async fn promise_ends_requests_of_earlier_eras() {
+        let data = tempfile::tempdir().expect("a directory");
+        let promises = Promises::read(real::environment().disk, data.path()).expect("no promises");
+        let (era, candidate) = (Era { number: 1 }, NodeId(3));
+        let mut network = connect(VoteOf::<Types>::new_committed(2, 3), promises.follow_era()).await;
+        let mut is_sent = async |term: u64| {
+            let heartbeat = AppendEntriesRequest {
+                vote: VoteOf::<Types>::new_committed(term, 1),
+                prev_log_id: None,
+                leader_commit: None,
+                entries: Vec::new(),
+            };
+            let option = RPCOption::new(Duration::from_secs(5));
+            network.append_entries(heartbeat, option).await.is_ok()
+        };
+        assert!(is_sent(1).await);
+        let epoch = 2;
+        promises.make(Promise { era, candidate, epoch }).expect("it is stored");
+        assert!(!is_sent(1).await);
+        assert!(is_sent(era.first_term().0).await);
+    }
+
+    /// openraft treats the returned vote as confirmation that this node is still the leader, and serves reads on that
+    /// basis.
+    #[tokio::test]
+    async fn snapshot_response_contains_peers_actual_vote() {
+        let (old, new) = (
+            VoteOf::<Types>::new_committed(1, 1),
+            VoteOf::<Types>::new_committed(2, 3),
+        );
+        let mut network = connect(new, PromisedEra::default()).await;
         let header = Header {
             index: Index(40),
             ..Header::default()

@@ -24,7 +24,7 @@ struct LimitedDisk {
 }
 
 /// Makes the world's disk report `free` bytes. Returns handles to the free space and to the query count.
-fn limit_disk(world: &mut World, free: u64) -> (Arc<AtomicU64>, Arc<AtomicU64>) {
+pub fn limit_disk(world: &mut World, free: u64) -> (Arc<AtomicU64>, Arc<AtomicU64>) {
     let (free, queries) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
     world.environment.disk = Arc::new(LimitedDisk {
         inner: world.environment.disk.clone(),

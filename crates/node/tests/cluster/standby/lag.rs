@@ -1,6 +1,7 @@
 //! Standbys behind a long link: their lag, the bound on the loss, and the work that must not wait for them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use environment::timeout;
@@ -179,9 +180,18 @@ fn idle_leader_needs_heartbeats() {
 fn distant_standbys_confirm_the_bound() {
     simulate_hosts(async |hosts| {
         let regions = Regions::start(World::new(), hosts).await;
-        regions.commit(bound(Some(2 * BOUND))).await;
-        regions.set_link(|link| link.latency = 200 * MILLISECOND);
-        regions.east.environment.sleep(10 * BOUND).await;
+        let round_trip_max = node::limits::STANDBY_CALL_TIMEOUT;
+        regions.commit(bound(Some(3 * round_trip_max))).await;
+        let latency = (round_trip_max.as_millis() as u64 / 2 - 50) * MILLISECOND;
+        regions.set_link(|link| link.latency = latency);
+        regions.east.environment.sleep(10 * round_trip_max).await;
+        regions.add().await.unwrap();
+        // A new connection needs several round trips.
+        regions.set_link(|link| link.cut = true);
+        regions.until_suspended(true).await;
+        regions.east.environment.sleep(10 * round_trip_max).await;
+        regions.set_link(|link| link.cut = false);
+        regions.until_suspended(false).await;
         regions.add().await.unwrap();
     });
 }
@@ -350,6 +360,63 @@ fn standby_lists_its_obstacles() {
     });
 }
 
+fn has_obstacle(member: &Member, kind: ObstacleKind) -> bool {
+    member.cluster.standby_obstacles().iter().any(|it| it.kind == kind)
+}
+
+#[test]
+fn full_disk_is_an_obstacle() {
+    simulate_hosts(async |hosts| {
+        let mut regions = Regions::start(World::new(), hosts).await;
+        stop(regions.standbys.pop().unwrap()).await;
+        let (free, _) = crate::full_disk::limit_disk(&mut regions.west, u64::MAX);
+        let f = regions.west.start("f", &[1, 2], None).await;
+        for (bytes, is_full) in [
+            (regions.west.maintenance.disk_reserve_bytes - 1, true),
+            (u64::MAX, false),
+        ] {
+            free.store(bytes, Ordering::Relaxed);
+            let is_reported = || has_obstacle(&f, ObstacleKind::Disk) == is_full;
+            regions.east.wait_for("the disk's state", is_reported).await;
+        }
+    });
+}
+
+#[test]
+fn divergence_is_an_obstacle() {
+    simulate_hosts(async |hosts| {
+        let mut regions = Regions::start(World::new(), hosts).await;
+        stop(regions.standbys.pop().unwrap()).await;
+        let f = regions.west.start_divergent("f", &regions.voters[0].peer).await;
+        regions.add().await.unwrap();
+        assert!(!has_obstacle(&f, ObstacleKind::Digest));
+        regions.leader().cluster.scan_disk().await.unwrap();
+        let is_reported = || has_obstacle(&f, ObstacleKind::Digest);
+        regions.east.wait_for("the divergence", is_reported).await;
+        assert!(!has_obstacle(&regions.standbys[0], ObstacleKind::Digest));
+    });
+}
+
+#[test]
+fn uncompiled_module_is_an_obstacle() {
+    simulate_hosts(async |hosts| {
+        let mut regions = Regions::start(World::new(), hosts).await;
+        let (manifest, module) = (host::transform::manifest(), host::transform::MODULE);
+        let all = Vec::from_iter(regions.voters.iter().chain(&regions.standbys));
+        crate::collection::install(&regions.east, &all, manifest, module).await;
+        stop(regions.standbys.pop().unwrap()).await;
+        let registry = crate::world::registry(&[1, 2]);
+        let f = regions.west.try_start_with("f", registry.clone(), None).await.unwrap();
+        let is_compiled = || f.cluster.standby_obstacles().is_empty();
+        regions.east.wait_for("the compilation", is_compiled).await;
+        registry.forget(&machine::Code::Wasm {
+            module: machine::Digest::of(module),
+            meter: machine::MeterNumber(1),
+        });
+        assert!(has_obstacle(&f, ObstacleKind::Modules));
+    });
+}
+
 #[test]
 fn standby_checks_its_backup() {
     simulate_hosts(async |hosts| {
@@ -370,11 +437,8 @@ fn standby_checks_its_backup() {
             world
         });
         let regions = Regions::start_with(east, west, hosts).await;
-        let has_obstacle = |member: &Member| {
-            let obstacles = member.cluster.standby_obstacles();
-            obstacles.iter().any(|obstacle| obstacle.kind == ObstacleKind::Backup)
-        };
-        let are = |expected: [bool; 3]| regions.standbys.iter().map(has_obstacle).eq(expected);
+        let is_hindered = |member: &Member| has_obstacle(member, ObstacleKind::Backup);
+        let are = |expected: [bool; 3]| regions.standbys.iter().map(is_hindered).eq(expected);
         regions.east.wait_for("the probes", || are([false, false, true])).await;
         regions.east.environment.sleep(Duration::from_secs(10)).await;
         bucket.state().fault = BucketFault::Down;
