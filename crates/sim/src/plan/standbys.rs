@@ -47,6 +47,7 @@ pub(super) fn plan(seed: u64) -> Script {
     let length = rng.between(6, 12) * SECOND;
     let mut plan = Plan::new(rng, nodes + standbys, length);
     let (east, west) = (Vec::from_iter(1..=nodes), Vec::from_iter(nodes + 1..=nodes + standbys));
+    plan.draw_desired_voters(seed);
     if !has_outage {
         for _ in 0..plan.rng.between(1, 3) {
             let at = plan.rng.below(length);
@@ -95,7 +96,7 @@ pub(super) fn add_to(mut script: Script) -> Script {
         _ => None,
     });
     let mut actions = Vec::from_iter(actions);
-    // A script with settings has a desired topology, whose spares could not tell the regions apart.
+    // A script with settings has spares and a zone outage, which assume three zones of voters.
     let has_settings = actions.iter().any(|(_, action)| matches!(action, Action::Set(..)));
     let heal = actions.iter().find(|(_, action)| *action == Action::Heal);
     let (Some(&(length, _)), None, false, true) = (heal, script.level, has_settings, rng.per_mille(500)) else {
@@ -107,6 +108,7 @@ pub(super) fn add_to(mut script: Script) -> Script {
     let (first, last) = (script.nodes + script.second_nodes + 1, script.machines());
     let mut plan = Plan::new(rng, last, length);
     plan.actions = actions;
+    plan.draw_desired_voters(script.seed);
     let has_outage = plan.rng.per_mille(750);
     if !has_outage || plan.rng.per_mille(300) {
         let at = plan.rng.below(length);
@@ -154,6 +156,16 @@ impl Plan {
         let actions = self.actions.into_iter();
         let delayed = actions.map(|(at, action)| Statement::Now(Action::After(at, Box::new(action))));
         delayed.chain([Statement::Wait(self.length)])
+    }
+
+    /// Draws a desired topology that the leader could reach only by misusing the standbys.
+    fn draw_desired_voters(&mut self, seed: u64) {
+        let mut rng = Rng::new(seed, "standby topology");
+        if rng.per_mille(300) {
+            self.push(0, Action::Set("voters".to_owned(), 5));
+            self.push(0, Action::Set("remove-dead-seconds".to_owned(), 2));
+            self.push(0, Action::PreferZones(vec!["west".to_owned()]));
+        }
     }
 
     fn draw_bound(&mut self) {
