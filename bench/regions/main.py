@@ -10,7 +10,7 @@ import time
 import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from harness.polling import until
 from network import Network, client_address, peer_address
@@ -36,6 +36,14 @@ def get(address: str, path: str) -> Any:
 def cpu_seconds(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+class Load(NamedTuple):
+    rate: int
+    leader_us_per_command: float
+    commands_per_entry: float
+    # Samples of the largest lag, in seconds.
+    lags: list[float]
 
 
 class Cluster:
@@ -75,19 +83,20 @@ class Cluster:
         address: str = until("a leader", lambda: get(addresses("east")[0], "/v1/status").get("leader_http"))
         return address
 
-    def steady_load(self) -> tuple[float, int, list[float]]:
-        """Returns the leader's CPU microseconds per command, the achieved rate, and samples of the largest lag."""
+    def steady_load(self) -> Load:
         leader = self.leader()
         load, lags = self.load([leader], self.seconds + 3), []
         time.sleep(3)
+        committed = get(leader, "/v1/status")["committed"]
         before, started = cpu_seconds(self.pids[leader]), time.monotonic()
         while time.monotonic() - started < self.seconds:
             standbys = get(leader, "/v1/status").get("standby", {}).get("standbys", [])
             lags.append(max((standby["lag_ms"] / 1000 for standby in standbys), default=0))
             time.sleep(0.25)
-        share = (cpu_seconds(self.pids[leader]) - before) / (time.monotonic() - started)
+        used, elapsed = cpu_seconds(self.pids[leader]) - before, time.monotonic() - started
+        entries = get(leader, "/v1/status")["committed"] - committed
         rate = json.loads(load.communicate()[0])["per_second"]
-        return share / rate * 1e6, rate, lags
+        return Load(rate, used / elapsed / rate * 1e6, rate * elapsed / entries, lags)
 
     def switch(self, zone: str) -> tuple[float, int]:
         """Returns the longest pause of the writes in seconds, and the number of failed requests."""
@@ -117,18 +126,20 @@ def measure(arguments: argparse.Namespace) -> dict[str, float]:
     with ExitStack() as stack:
         cluster = Cluster(stack, arguments)
         cluster.start("east")
-        alone_us, _, _ = cluster.steady_load()
+        alone = cluster.steady_load()
         cluster.start("west")
         until("the standbys", lambda: get(cluster.leader(), "/v1/standby").get("can_take_over"), interval=0.5)
-        with_standbys_us, rate, lags = cluster.steady_load()
+        loaded = cluster.steady_load()
         switches = [cluster.switch(zone) for zone in ("west", "east")]
         return {
-            "commands per second": rate,
-            "leader CPU per command without standbys, us": alone_us,
-            "leader CPU per command with three, us": with_standbys_us,
-            "cost per standby, %": (with_standbys_us / alone_us - 1) / 3 * 100,
-            "median lag, s": statistics.median(lags),
-            "largest lag, s": max(lags),
+            "commands per second": loaded.rate,
+            "commands per entry without standbys": alone.commands_per_entry,
+            "commands per entry with three": loaded.commands_per_entry,
+            "leader CPU per command without standbys, us": alone.leader_us_per_command,
+            "leader CPU per command with three, us": loaded.leader_us_per_command,
+            "cost per standby, %": (loaded.leader_us_per_command / alone.leader_us_per_command - 1) / 3 * 100,
+            "median lag, s": statistics.median(loaded.lags),
+            "largest lag, s": max(loaded.lags),
             "longest pause in a switchover, s": max(pause for pause, _ in switches),
             "failed requests in switchovers": sum(errors for _, errors in switches),
             "promotion until the first write, s": cluster.promote(),
