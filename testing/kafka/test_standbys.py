@@ -53,9 +53,8 @@ class Standbys(unittest.TestCase):
         self.assertIn({"topic": "t", "partition": 0, "from": 1}, report["reused_offsets"])
 
         self.produce(producer, "after")
-        with self.assertRaisesRegex(KafkaException, "FENCED"):
-            producer.flush(60)
-            producer.produce("t", "later")
+        producer.flush(60)
+        self.assertEqual(self.deliveries, [0, "INVALID_PRODUCER_EPOCH"])
         transactional.begin_transaction()
         with self.assertRaisesRegex(KafkaException, "FENCED"):
             transactional.produce("t", "after")

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Era, Promoted, Promotion, Reinstated, Supersession};
-use crate::{Catalog, Index, NodeId, TimeMs, limits};
+use crate::{Catalog, ChangeId, Index, NodeId, TimeMs, limits};
 
 /// Replaces the voters by the standbys. The caller then applies the promotion's recovery, which removes the old members.
 ///
@@ -69,6 +69,15 @@ impl Catalog {
     pub fn era(&self) -> Era {
         let latest = self.cluster.standby.promotions.last();
         latest.map(|promoted| promoted.era).unwrap_or_default()
+    }
+
+    /// Returns the changes whose deadlines a promotion would lift.
+    #[must_use]
+    pub fn changes_with_deadlines(&self) -> Vec<ChangeId> {
+        let states = self.safeguard_states.iter();
+        states
+            .filter_map(|(change, state)| state.deadline.map(|_| *change))
+            .collect()
     }
 
     /// Returns the notice for `node`, if a promotion has removed it.

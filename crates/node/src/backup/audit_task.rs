@@ -25,7 +25,7 @@ pub fn describe(options: Option<&Options>) -> String {
     text
 }
 
-/// Runs until the catalog has `description`.
+/// Keeps `description` in the catalog. A standby loses that record if a promotion undoes its removal.
 pub async fn run(mut watch: StateWatch, proposer: Proposer, description: String) {
     let node = proposer.node();
     while watch.changed().await {
@@ -37,7 +37,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, description: String)
         }
         let is_reported = || watch.catalog().backup_configuration(node) == description;
         if is_reported() {
-            return;
+            continue;
         }
         let description = description.clone();
         let report = Body::ReportBackupConfiguration(ReportBackupConfiguration { node, description });

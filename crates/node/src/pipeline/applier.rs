@@ -389,6 +389,7 @@ impl Applier {
                 if term.0 > 0 && term == machine::standby::Era::of(term).first_term() {
                     *self.applied_state.ends_before_promotion.lock() =
                         next_offsets(machine.streams().clone(), machine.kafka());
+                    *self.applied_state.deadlines_before_promotion.lock() = machine.catalog().changes_with_deadlines();
                 }
                 let payload = payload.clone();
                 let output = self.apply_machine(shared, index, &payload)?;

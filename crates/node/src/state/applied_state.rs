@@ -139,6 +139,8 @@ pub struct AppliedState {
     pub partition_waits: PartitionWaits,
     /// The next offset of each stream before the last promotion that this process has applied.
     pub ends_before_promotion: Mutex<BTreeMap<String, machine::Offset>>,
+    /// The changes that had a deadline before that promotion.
+    pub deadlines_before_promotion: Mutex<Vec<ChangeId>>,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,

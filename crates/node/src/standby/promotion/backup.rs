@@ -9,8 +9,9 @@ use machine::{Index, NodeId, PromotionReport, Term};
 use store::log::Record;
 
 use super::Promoter;
+use super::lockout::Lockouts;
 use super::log_view::LogView;
-use super::plan::{Plan, names};
+use super::plan::{Plan, names, reinstates};
 use crate::backup::catch_up::{LogPosition, later_pages};
 use crate::backup::{Bucket, Error, History, PageReader};
 use crate::raft;
@@ -24,10 +25,8 @@ pub(super) struct Extension {
     pub entries: u64,
     /// The last of them.
     last: Index,
-    /// The absent standbys that those entries remove from the cluster.
+    /// The standbys that the unapplied entries remove from the cluster.
     removed: BTreeSet<NodeId>,
-    /// Whether the log removes a standby that becomes a voter.
-    removes_voter: bool,
     pub warnings: Vec<String>,
 }
 
@@ -46,7 +45,7 @@ impl Promoter {
     /// Reads the backup's newer entries, and appends them to the log if `era` is set.
     pub(super) async fn read_backup(&self, era: Option<Era>, view: &LogView, plan: &Plan) -> Extension {
         let mut extension = Extension {
-            removes_voter: !plan.reinstated.is_empty(),
+            removed: view.removed_from(&view.tail.members),
             ..Extension::default()
         };
         if let Some(bucket) = self.bucket_for(view, &mut extension.warnings)
@@ -56,15 +55,15 @@ impl Promoter {
                 "the continuous backup may have newer entries, which are not included: {error}"
             ));
         }
-        for name in names(&view.catalog, &extension.removed) {
-            extension.warnings.push(format!(
-                "the backup's entries remove {name} from the cluster, so it does not become a voter: join it again with \
-                 an empty data directory"
-            ));
-        }
-        if extension.removes_voter {
-            let warning = "the old voters have removed standbys that take part, and the promotion undoes that removal";
-            extension.warnings.push(warning.to_owned());
+        if !extension.removed.is_empty() {
+            let outcome = if reinstates(&extension.removed, &plan.voters) {
+                "the promotion undoes that"
+            } else {
+                "join it again with an empty data directory"
+            };
+            let names = names(&view.catalog, &extension.removed).join(", ");
+            let warning = format!("the old voters have removed {names} from the cluster: {outcome}");
+            extension.warnings.push(warning);
         }
         extension
     }
@@ -106,9 +105,12 @@ impl Promoter {
         let Some((mut previous, end, mut pages)) = self.list(bucket, view).await? else {
             return Ok(());
         };
+        let mut lockouts = Lockouts::of(&view.catalog, &plan.voters);
         while let Some(mut page) = pages.next().await? {
+            let lockout = page.records.iter().position(|record| lockouts.is_caused_by(record));
+            page.records.truncate(lockout.unwrap_or(usize::MAX));
             let is_new = |record: &&Record| self.log.term_at(record.index) != Some(record.term);
-            let held_back = page.records.split_off(extension.committable(&page.records, view, plan));
+            let held_back = page.records.split_off(extension.committable(&page.records, view));
             for (records, are_committed) in [(page.records, true), (held_back, false)] {
                 let Some(last) = records.last().map(|record| (record.index, record.term)) else {
                     continue;
@@ -120,6 +122,13 @@ impl Promoter {
                 previous = last;
                 extension.entries += added;
                 extension.last = last.0;
+            }
+            if lockout.is_some() {
+                let index = previous.0.next();
+                return Err(Error::Incomplete(format!(
+                    "entry {index} revokes a standby's certificate, or changes the TLS settings without its consent. To keep \
+                     the later entries, restore the backup instead"
+                )));
             }
         }
         if previous.0 < end {
@@ -153,23 +162,16 @@ impl Promoter {
 impl Extension {
     /// Returns the number of `records` that may be applied before the promotion is committed.
     ///
-    /// The removal of a new voter must wait for the promotion that undoes it. An interrupted attempt then leaves a catalog in
+    /// The removal of a standby must wait for the promotion, which may undo it. An interrupted attempt then leaves a catalog in
     /// which that node is still a standby.
-    fn committable(&mut self, records: &[Record], view: &LogView, plan: &Plan) -> usize {
-        if self.removes_voter {
-            return 0;
-        }
-        for (position, record) in records.iter().enumerate() {
-            let Some(members) = raft::members_of(record.clone()) else {
-                continue;
-            };
-            let removed = view.removed_from(&members);
-            if !removed.is_disjoint(&plan.voters) {
-                self.removes_voter = true;
-                return position;
+    fn committable(&mut self, records: &[Record], view: &LogView) -> usize {
+        let mut count = 0;
+        for record in records {
+            if let Some(members) = raft::members_of(record.clone()) {
+                self.removed.extend(view.removed_from(&members));
             }
-            self.removed = removed;
+            count += usize::from(self.removed.is_empty());
         }
-        records.len()
+        count
     }
 }

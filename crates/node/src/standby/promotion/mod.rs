@@ -10,6 +10,7 @@
 mod backup;
 mod candidate;
 mod coordinator;
+mod lockout;
 mod log_view;
 pub(crate) mod messages;
 mod plan;

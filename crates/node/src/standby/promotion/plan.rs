@@ -117,11 +117,16 @@ impl Plan {
     }
 }
 
-/// Returns all standbys that the unapplied entries remove, if one of them takes part. The absent ones thus still count towards
-/// the majority.
+/// Returns whether a promotion in which `present` take part undoes the unapplied removal of `removed`.
+///
+/// Another candidate may not know of the removal. Its majority is certain to intersect this one's only if a single standby differs.
+pub fn reinstates(removed: &BTreeSet<NodeId>, present: &BTreeSet<NodeId>) -> bool {
+    removed.len() > 1 || !removed.is_disjoint(present)
+}
+
 fn reinstated(view: &LogView, present: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Reinstated> {
     let removed = view.removed_from(&view.tail.members);
-    if removed.is_disjoint(present) {
+    if !reinstates(&removed, present) {
         return BTreeMap::new();
     }
     let records = |node: NodeId| {

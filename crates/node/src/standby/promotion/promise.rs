@@ -66,7 +66,7 @@ impl Promoter {
             return None;
         }
         // The catalog is read again, because it must be at least as new as the era.
-        let is_settled = self.applied_era() >= self.fence.entered();
+        let is_settled = self.applied_era() >= self.fence.era();
         let catalog = self.applied_state.catalog();
         let is_final = is_settled || catalog.supersession(node).is_some();
         (is_final && catalog.was_removed(node)).then(|| catalog.removal_reason(node))

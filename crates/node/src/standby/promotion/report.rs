@@ -14,8 +14,6 @@ impl Promoter {
     /// Describes a promotion that is not applied yet.
     pub(super) fn report(&self, view: &LogView, plan: &Plan, states: &[StandbyState]) -> PromotionReport {
         let catalog = &view.catalog;
-        let deadlines = catalog.safeguard_states.iter();
-        let deadlines = deadlines.filter(|(_, state)| state.deadline.is_some());
         let absent = view.standbys().difference(&plan.voters);
         let absent = absent
             .filter(|node| view.tail.members.nodes.contains_key(node) || plan.reinstated.contains_key(node))
@@ -37,7 +35,7 @@ impl Promoter {
             removed: names(catalog, &plan.dead),
             wait_ms: view.bound_ms,
             are_calls_paused: catalog.cluster.calls.is_used,
-            lifted_deadlines: deadlines.map(|(change, _)| *change).collect(),
+            lifted_deadlines: catalog.changes_with_deadlines(),
             reused_offsets: reused_offsets(catalog, &ends),
             warnings: absent.chain(excluded).collect(),
             ..PromotionReport::default()
@@ -58,6 +56,7 @@ impl Promoter {
             report.voters = names(&catalog, &catalog.voters);
         }
         report.are_calls_paused = catalog.cluster.calls.is_paused;
+        report.lifted_deadlines = self.applied_state.deadlines_before_promotion.lock().clone();
         report.reused_offsets = reused_offsets(&catalog, &self.applied_state.ends_before_promotion.lock());
     }
 }

@@ -1,18 +1,20 @@
 //! Promotions that add entries from the continuous backup.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join;
 use machine::{
-    Body, Code, NodeId, PlanApplication, PlanMembers, PlanWithSafeguards, ProblemKind, PromotionError,
-    PromotionRequest, Safeguards,
+    Body, Catalog, CertificateId, ChangeRevocation, Code, Decision, Digest, NodeId, PlanApplication, PlanMembers,
+    PlanSecurity, PlanWithSafeguards, ProblemKind, ProceedWithout, PromotionError, PromotionRequest, ReportCertificate,
+    Safeguards, Security,
 };
 use sim_world::{Rng, SimBucket};
 
 use super::{Regions, WEST, has_promised, ids, promote, request, set_bound};
 use crate::simulation::{Hosts, simulate_hosts};
-use crate::world::{Member, manifest, stop};
+use crate::world::{Member, World, manifest, stop};
 
 fn with_backup(hosts: Hosts) -> Regions {
     let bucket = SimBucket::new(Rng::new(1, "bucket"));
@@ -116,13 +118,94 @@ fn removal_of_an_absent_standby_remains() {
         let (east, [d, e, f]) = regions.start().await;
         let absent = f.cluster.status().node;
         stop(f).await;
-        lose_voters_after_removing(&regions, east, [absent, d.cluster.status().node]).await;
+        lose_voters_after_removing(&regions, east, [absent]).await;
         let report = promote(&d).await.unwrap();
         assert_eq!(report.voters, ["d", "e"]);
-        assert!(report.warnings.iter().any(|it| it.contains("remove f")), "{report:?}");
+        assert!(report.warnings.iter().any(|it| it.contains("removed f")), "{report:?}");
         assert_eq!(regions.east.add(&[&d, &e], 1).await, "56");
         assert!(d.cluster.catalog().was_removed(absent));
     });
+}
+
+#[test]
+fn several_removed_standbys_still_count() {
+    simulate_hosts(async |hosts| {
+        let regions = with_backup(hosts);
+        let (east, [d, e, f]) = regions.start().await;
+        let start = |name| regions.west[2].start(name, &[1], Some(&east[0].peer));
+        let absent = [start("g").await, start("h").await];
+        let counts_all = |_: &_, catalog: &Catalog| catalog.cluster.standby.counted.len() == 5;
+        for member in [&d, &e, &f] {
+            regions.east.until(member, "five standbys", counts_all).await;
+        }
+        let removed = ids(&absent);
+        for member in absent {
+            stop(member).await;
+        }
+        lose_voters_after_removing(&regions, east, removed.clone()).await;
+        promote(&d).await.unwrap();
+        assert_eq!(regions.east.add(&[&d, &e, &f], 1).await, "56");
+        assert!(removed.iter().all(|node| !d.cluster.catalog().was_removed(*node)));
+    });
+}
+
+#[test]
+fn entries_that_lock_standbys_out_are_omitted() {
+    for is_revocation in [false, true] {
+        simulate_hosts(async move |hosts| {
+            let regions = with_backup(hosts);
+            let (east, west) = regions.start().await;
+            let (world, voters) = (&regions.east, east.each_ref());
+            let node = west[0].cluster.status().node;
+            let certificate = CertificateId {
+                name: "d".to_owned(),
+                fingerprint: Digest([1; 32]),
+                key: Digest([2; 32]),
+                expires: machine::TimeMs(u64::MAX),
+            };
+            let reported = ReportCertificate {
+                node,
+                certificate: certificate.clone(),
+            };
+            world.propose(&voters, Body::ReportCertificate(reported)).await;
+            world.settled(&[voters, west.each_ref()].concat()).await;
+            regions.link_all(false);
+            assert_eq!(world.add(&voters, 1).await, "6");
+            if is_revocation {
+                let plan = PlanMembers::without(&east[0].cluster.catalog(), node, "");
+                world.propose(&voters, Body::PlanMembers(plan)).await;
+                world.until(&east[0], "the removal", |_, it| it.was_removed(node)).await;
+                let reason = String::new();
+                let revoke = ChangeRevocation::Revoke { certificate, reason };
+                world.propose(&voters, Body::ChangeRevocation(revoke)).await;
+            } else {
+                distrust_without(world, &east, ids(&west)).await;
+            }
+            lose_voters_after_removing(&regions, east, []).await;
+            let report = promote(&west[0]).await.unwrap();
+            assert!(report.warnings.iter().any(|it| it.contains("TLS")), "{report:?}");
+            assert_eq!(world.add(&west.each_ref(), 1).await, "7");
+            assert_eq!(west[0].cluster.catalog().revoked_certificates().count(), 0);
+        });
+    }
+}
+
+/// Distrusts a CA without waiting for `nodes`.
+async fn distrust_without(world: &World, voters: &[Member; 3], nodes: BTreeSet<NodeId>) {
+    let security = Security {
+        distrusted: [Digest([1; 32])].into(),
+        ..Security::default()
+    };
+    let plan = Body::PlanSecurity(PlanSecurity {
+        security,
+        finalize: false,
+    });
+    let Decision::Planned(change) = world.propose(&voters.each_ref(), plan).await else {
+        panic!("the plan was rejected");
+    };
+    let without = Body::ProceedWithout(ProceedWithout { change, nodes });
+    world.propose(&voters.each_ref(), without).await;
+    world.switched(&voters[0], change).await;
 }
 
 #[test]
