@@ -15,6 +15,14 @@ export function describeReadyVoters(voters: (Schemas["MemberHealth"] | undefined
   return `${ready.length} of ${plural(voters.length, "voter")} ready`;
 }
 
+export function describeZoneTolerance({ may_fail: mayFail, critical }: Schemas["ZoneTolerance"]): string {
+  if (mayFail > 0 || critical.length === 0) {
+    return `Tolerates the loss of ${mayFail === 0 ? "no zone" : plural(mayFail, "zone")}`;
+  }
+  const names = critical.map((zone) => (zone === "" ? "the voters without a zone" : `zone ${zone}`));
+  return `Depends on ${names.join(" and ")}`;
+}
+
 export function toneOfTolerance(mayFail: number | null | undefined): Tone {
   return mayFail == null ? "danger" : mayFail === 0 ? "warning" : "good";
 }

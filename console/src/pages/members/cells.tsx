@@ -16,7 +16,7 @@ export function Condition({ member }: { member: Member }): ReactNode {
   if (member.drained) {
     return <Badge tone="warning">Drained</Badge>;
   }
-  if (!member.voter && !member.learner) {
+  if (!member.voter && !member.learner && !member.spare && !member.standby) {
     return <Badge tone="info">Catching up</Badge>;
   }
   if (health === undefined) {
@@ -31,6 +31,9 @@ export function Role({ member }: { member: Member }): ReactNode {
   }
   if (member.standby) {
     return "Standby";
+  }
+  if (member.spare) {
+    return "Spare";
   }
   return member.voter ? "Voter" : member.learner ? "Learner" : "Joining";
 }

@@ -10,6 +10,8 @@ export interface Member extends Registered {
   /** Absent until the first health report includes the member. */
   health?: Schemas["MemberHealth"];
   standby: boolean;
+  /** Whether the leader may make this learner a voter to restore the desired topology. */
+  spare: boolean;
   /** Whether this member responds to the console's requests. */
   servesConsole: boolean;
 }
@@ -39,6 +41,7 @@ export function useRoster(status: Schemas["StatusDetails"]): Roster {
       caught_up_in_seconds: progress?.caught_up_in_seconds,
       health: report?.overview.members.find(({ node }) => node === member.node),
       standby: status.standby?.standbys.some(({ node }) => node === member.node) ?? false,
+      spare: status.topology?.spares.includes(member.node) ?? false,
       servesConsole: member.node === status.node,
     };
   });

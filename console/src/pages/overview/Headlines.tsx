@@ -4,7 +4,7 @@ import { Stat } from "../../components";
 import { formatCount, plural } from "../../format";
 import { conditionOf } from "../../shell/condition";
 import { StandbyHeadline } from "../members/Standbys";
-import { describeReadyVoters, describeTolerance } from "../members/Tolerance";
+import { describeReadyVoters, describeTolerance, describeZoneTolerance } from "../members/Tolerance";
 
 export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
   const { overview, findings } = report;
@@ -13,6 +13,7 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
   const voters = overview.members.filter((member) => member.voter);
   const leader = overview.members.find((member) => member.node === overview.leader);
   const mayFail = overview.may_fail;
+  const zones = overview.zones && mayFail != null ? [describeZoneTolerance(overview.zones)] : [];
   return (
     <div className="stats">
       <Stat label="Health" tone={tone} detail={report.ok ? "No problems found" : plural(problems.length, "finding")}>
@@ -21,7 +22,7 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
       <Stat
         label="Fault tolerance"
         tone={mayFail == null ? "danger" : mayFail === 0 ? "warning" : undefined}
-        detail={describeReadyVoters(voters)}
+        detail={[describeReadyVoters(voters), ...zones].join(" · ")}
       >
         {describeTolerance(mayFail)}
       </Stat>
