@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, assert_mentions, program};
 use crate::served::json_of;
-use crate::signed::{AuthenticatedCli, Certificates};
+use crate::signed::Certificates;
 use crate::wait::until;
 
 const BOUND: &str = "standby-lag-max-ms";
@@ -58,9 +58,7 @@ async fn administrator_ends_a_suspension() {
     assert_mentions(&steps, &["skipping the standby c"]);
 
     // It does hold up a TLS change, which could lock it out.
-    let (ca, token) = (certificates.path("ca.crt"), certificates.path("admin"));
-    let other = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
-    let requiring = tokio::task::spawn_blocking(move || other.ok(&["tls", "require"]));
+    let requiring = line.line.follow(&[&["tls", "require"][..], &line.flags()].concat());
     let waiting = || json_of(&line.run(&["status", "--json"]).out)["other_changes"][0].clone();
     until(&environment, "the standby to be the only blocker", || {
         waiting()["blockers"].as_array().is_some_and(|it| it.len() == 1)
@@ -69,6 +67,6 @@ async fn administrator_ends_a_suspension() {
     let change = waiting()["id"].to_string();
     assert_mentions(&line.run(&["status"]).out, &[&format!("proceed-without {change} c")]);
     line.ok(&["change", "proceed-without", &change, "c"]);
-    requiring.await.unwrap();
+    assert_mentions(&requiring.ended().out, &["change finalize"]);
     cluster.stop().await;
 }
