@@ -179,7 +179,7 @@ fn entries_that_lock_standbys_out_are_omitted() {
                 let revoke = ChangeRevocation::Revoke { certificate, reason };
                 world.propose(&voters, Body::ChangeRevocation(revoke)).await;
             } else {
-                distrust_without(world, &east, ids(&west)).await;
+                trust_without(world, &east, ids(&west)).await;
             }
             lose_voters_after_removing(&regions, east, []).await;
             let report = promote(&west[0]).await.unwrap();
@@ -190,10 +190,10 @@ fn entries_that_lock_standbys_out_are_omitted() {
     }
 }
 
-/// Distrusts a CA without waiting for `nodes`.
-async fn distrust_without(world: &World, voters: &[Member; 3], nodes: BTreeSet<NodeId>) {
+/// Trusts another CA without waiting for `nodes`.
+async fn trust_without(world: &World, voters: &[Member; 3], nodes: BTreeSet<NodeId>) {
     let security = Security {
-        distrusted: [Digest([1; 32])].into(),
+        trusted: [(Digest([1; 32]), "a certificate".into())].into(),
         ..Security::default()
     };
     let plan = Body::PlanSecurity(PlanSecurity {
