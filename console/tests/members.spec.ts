@@ -130,11 +130,11 @@ test("standbys show their lag", async ({ page, startCluster }) => {
 test("spares and critical zones are shown", async ({ page, startCluster }) => {
   const cluster = await startCluster(1);
   await cluster.cli("settings", "set", "voters", "2");
-  await cluster.addNode("b", "--zone", `north${HTML}`);
+  await cluster.addNode("second", "--zone", `north${HTML}`);
   await open(page, cluster.node("a"), "/members");
-  await expect(rowOf(page, "b")).toContainText("Voter");
-  await cluster.addNode("c", "--zone", `north${HTML}`);
-  await expect(rowOf(page, "c")).toContainText(/Spare.*Ready/);
+  await expect(rowOf(page, "second")).toContainText("Voter");
+  await cluster.addNode("third", "--zone", `north${HTML}`);
+  await expect(rowOf(page, "third")).toContainText(/Spare.*Ready/);
   await open(page, cluster.node("a"), "/");
   await expect(page.getByText(`Depends on the voters without a zone and zone north${HTML}`)).toBeVisible();
 });
