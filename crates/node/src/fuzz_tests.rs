@@ -27,6 +27,7 @@ fn hello() -> Hello {
         node: NodeId(2),
         level_max: Level(1),
         peer_address: "127.0.0.1:7571".into(),
+        era: Default::default(),
     }
 }
 

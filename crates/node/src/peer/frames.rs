@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use environment::Stream;
 use environment::channel::mpsc;
 use machine::log::codec::{self, Codec, Reader};
+use machine::standby::Era;
 use machine::{ClusterId, GroupId, LEVEL_MAX, Level, NodeId, record};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -194,6 +195,8 @@ pub struct Hello {
     /// The caller's current peer address, or empty if it does not announce one. The registered address may be stale,
     /// and an unreachable node cannot register a new one. A node without an id sends a marker instead.
     pub peer_address: String,
+    /// The era of the last promotion that the caller has applied. It is the frame's id, which released nodes ignore.
+    pub era: Era,
 }
 
 impl Hello {
@@ -206,6 +209,7 @@ impl Hello {
             node,
             level_max: LEVEL_MAX,
             peer_address: String::new(),
+            era: Era::default(),
         }
     }
 }
@@ -232,6 +236,7 @@ impl Codec for Hello {
                 0 => String::new(),
                 _ => Codec::decode(reader)?,
             },
+            era: Era::default(),
         })
     }
 }
@@ -386,7 +391,7 @@ impl Starting {
 /// Fails on an I/O error, or with the peer's message if the peer rejects the hello.
 pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<Welcome> {
     stream.write_all(MAGIC).await?;
-    let response = exchange(stream, Frame::new(Kind::Hello, 0, hello.to_bytes())).await?;
+    let response = exchange(stream, Frame::new(Kind::Hello, hello.era.number, hello.to_bytes())).await?;
     let response = response.ok_or_else(|| invalid("the peer closed the connection during the handshake"))?;
     let reason = || String::from_utf8_lossy(&response.body).into_owned();
     match response.kind {

@@ -4,6 +4,7 @@ use std::io;
 
 use environment::Stream;
 use machine::log::codec::Codec;
+use machine::standby::Era;
 use tokio::io::AsyncReadExt;
 
 use super::frames::{self, Frame, Hello, Kind, MAGIC, invalid};
@@ -22,7 +23,9 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
     }
     match frames::read(stream).await? {
         Some(frame) if frame.kind == Kind::Hello => {
-            Hello::from_bytes(&frame.body).map_err(|error| invalid(error.to_string()))
+            let hello = Hello::from_bytes(&frame.body).map_err(|error| invalid(error.to_string()))?;
+            let era = Era { number: frame.id };
+            Ok(Hello { era, ..hello })
         }
         Some(_) | None => Err(invalid("the first frame is not a hello")),
     }

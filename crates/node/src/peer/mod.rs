@@ -271,6 +271,7 @@ impl Peers {
         let hello = Hello {
             peer_address: self.address.clone(),
             level_max: self.level_max,
+            era: self.applied_state.catalog().era(),
             ..Hello::new(self.cluster, self.node)
         };
         let connected = connect(&self.environment, &address, &hello).await;

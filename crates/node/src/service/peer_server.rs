@@ -152,9 +152,16 @@ impl Server {
         Ok((stream, ConnectedPeer { hello, names }))
     }
 
+    /// Returns the reason for the caller's removal. A standby that has missed a promotion cannot tell whether that has undone it.
+    fn removal_reason(&self, hello: &Hello) -> Option<String> {
+        let reason = self.calls.promoter.removal_reason(hello.node)?;
+        let has_missed_promotion = hello.era > self.raft.fence().era() && self.peers.is_standby(self.peers.node());
+        (!has_missed_promotion).then_some(reason)
+    }
+
     /// Returns the response to a former member, unless it runs the first release, which knows only a refusal.
     fn dismissal(&self, hello: &Hello) -> Option<Dismissed> {
-        let reason = self.calls.promoter.removal_reason(hello.node);
+        let reason = self.removal_reason(hello);
         let reason = reason.filter(|_| hello.cluster == self.peers.cluster() && hello.level_max > Level(1))?;
         let notice = self.peers.supersession(hello.node);
         Some(match notice.filter(|_| hello.level_max >= Feature::Standbys.level()) {
@@ -191,7 +198,7 @@ impl Server {
             return Some((Kind::Refusal, refusal));
         }
         if hello.cluster == self.peers.cluster()
-            && let Some(reason) = self.calls.promoter.removal_reason(hello.node)
+            && let Some(reason) = self.removal_reason(hello)
         {
             return Some((Kind::Refusal, reason));
         }
@@ -232,7 +239,7 @@ impl Server {
         let certified: Arc<[String]> = peer.names.clone().unwrap_or_default().into();
         let (caller, mut next) = (peer.hello.node, Some(first));
         while let Some(frame) = next {
-            if self.calls.promoter.removal_reason(caller).is_some() {
+            if self.removal_reason(&peer.hello).is_some() {
                 // Close the connection. The node learns of its removal in its next handshake.
                 return Ok(());
             }

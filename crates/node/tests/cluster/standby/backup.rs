@@ -128,6 +128,29 @@ fn removal_of_an_absent_standby_remains() {
 }
 
 #[test]
+fn absent_standby_follows_a_leader_that_it_saw_removed() {
+    simulate_hosts(async |hosts| {
+        let regions = with_backup(hosts);
+        let (east, [d, e, f]) = regions.start().await;
+        (0..2).for_each(|standby| regions.link(standby, false));
+        let node = d.cluster.status().node;
+        let plan = PlanMembers::without(&east[0].cluster.catalog(), node, "unreachable");
+        regions.east.propose(&east.each_ref(), Body::PlanMembers(plan)).await;
+        regions
+            .east
+            .until(&f, "the removal", |_, it| it.was_removed(node))
+            .await;
+        stop(f).await;
+        lose_voters_after_removing(&regions, east, []).await;
+        assert_eq!(promote(&d).await.unwrap().source, "d");
+        let f = regions.west[2].start("f", &[1], None).await;
+        regions.east.voters(&f, 3).await;
+        assert_eq!(regions.east.add(&[&d, &e, &f], 1).await, "56");
+        regions.east.settled(&[&d, &e, &f]).await;
+    });
+}
+
+#[test]
 fn several_removed_standbys_still_count() {
     simulate_hosts(async |hosts| {
         let regions = with_backup(hosts);
