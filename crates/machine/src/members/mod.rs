@@ -115,6 +115,12 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     if let Err(reason) = newcomers::check(catalog, options).and_then(|()| check_options(catalog, &after, options)) {
         return invalid(&reason);
     }
+    if standby::lifts_bound(catalog, request) {
+        return invalid(
+            "no standby would remain, so standby-lag-max-ms would no longer stop these voters after a promotion: run \
+             `seachange settings unset standby-lag-max-ms` first",
+        );
+    }
     match catalog.members_change() {
         Some((id, ..)) => {
             let detail = format!("membership change {id} is in progress: wait for it, or abort it");

@@ -10,5 +10,5 @@ mod switchover;
 
 pub use model::{Era, Promoted, Promotion, Reinstated, StandbyCatalog, Supersession};
 pub(crate) use promotion::promote;
-pub(crate) use role::{count, join, leave};
+pub(crate) use role::{count, join, leave, lifts_bound};
 pub(crate) use switchover::exchange_roles;

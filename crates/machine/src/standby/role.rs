@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Catalog, Decision, Feature, Index, NodeId, limits, refused};
+use crate::{Catalog, Decision, Feature, Index, NodeId, PlanMembers, Setting, limits, refused};
 
 /// Makes a learner a standby in `zone`, or rejects the request.
 pub(crate) fn join(catalog: &mut Catalog, index: Index, node: NodeId, zone: String) -> Decision {
@@ -62,6 +62,15 @@ pub(crate) fn leave(catalog: &mut Catalog, index: Index, nodes: &BTreeSet<NodeId
     if standby.nodes.is_empty() {
         standby.zones.clear();
     }
+}
+
+/// Returns whether a plan leaves the bound on the loss without any standby to enforce it.
+pub(crate) fn lifts_bound(catalog: &Catalog, plan: &PlanMembers) -> bool {
+    let standbys = &catalog.cluster.standby.nodes;
+    catalog.setting(Setting::StandbyLagMaxMs).is_some()
+        && !standbys.is_empty()
+        && standbys.is_subset(&(&plan.voters | &plan.options.dropped))
+        && !plan.is_switchover(catalog)
 }
 
 impl Catalog {

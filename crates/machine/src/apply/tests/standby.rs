@@ -108,6 +108,29 @@ fn voter_in_the_standby_zone_is_a_caution() {
 }
 
 #[test]
+fn bound_requires_a_remaining_standby() {
+    let mut run = with_standbys();
+    run.control(Body::ChangeSetting(crate::ChangeSetting {
+        setting: crate::Setting::StandbyLagMaxMs,
+        value: Some(5000),
+    }));
+    let catalog = run.machine.catalog();
+    let is_refused = |voters: &[u64], dropped: &[u64]| {
+        let mut plan = PlanMembers {
+            before: ids(&[1, 2]),
+            voters: ids(voters),
+            ..PlanMembers::default()
+        };
+        plan.options.dropped = ids(dropped);
+        crate::members::check_members(catalog, &plan).is_some()
+    };
+    assert!(!is_refused(&[1, 2], &[3]));
+    assert!(is_refused(&[1, 2], &[3, 4]) && is_refused(&[1, 2, 3], &[4]));
+    let switchover = PlanMembers::switchover(catalog, "");
+    assert_eq!(crate::members::check_members(catalog, &switchover), None);
+}
+
+#[test]
 fn removing_the_last_standby_frees_the_zone() {
     let mut run = with_standbys();
     for (node, learners) in [(3, &[4, 5][..]), (4, &[5])] {
