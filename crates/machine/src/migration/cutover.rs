@@ -274,8 +274,15 @@ fn announce(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<S
         );
         return refused("handover_invalid", reason);
     }
-    successors.insert(to, addresses);
+    record_successor(catalog, index, to, addresses);
     Decision::Done { index }
+}
+
+fn record_successor(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<String>) {
+    let is_new = catalog.cluster.service.successors.insert(to, addresses).is_none();
+    if is_new && !catalog.cluster.standby.nodes.is_empty() {
+        catalog.cluster.standby.successor_at = index;
+    }
 }
 
 /// Sets a fence for another cluster. If the fence already exists, returns its index.
@@ -285,10 +292,10 @@ fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decisio
     let service = &mut catalog.cluster.service;
     match serving {
         Serving::Here if is_free => {
-            let index = request.index;
+            let (index, to, addresses) = (request.index, request.to, request.addresses.clone());
             service.fences += 1;
-            service.successors.insert(request.to, request.addresses.clone());
             service.serving = Serving::Fenced { fence: request };
+            record_successor(catalog, index, to, addresses);
             Decision::Done { index }
         }
         Serving::Fenced { fence } if is_its(&fence) => Decision::Done { index: fence.index },

@@ -50,6 +50,9 @@ pub struct StandbyCatalog {
     pub is_switching: bool,
     /// Every promotion, oldest first.
     pub promotions: Vec<Promoted>,
+    /// The last entry that recorded a new possible successor while there were standbys. A promotion that lost it would not ask
+    /// that cluster whether it has taken over.
+    pub successor_at: Index,
 }
 record!(StandbyCatalog {
     nodes,
@@ -57,7 +60,8 @@ record!(StandbyCatalog {
     counted_at,
     zones,
     is_switching,
-    promotions
+    promotions,
+    successor_at
 });
 
 /// The entry that starts a new epoch on the standbys. The standby with the latest log appends it without a leader, and

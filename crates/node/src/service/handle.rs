@@ -192,6 +192,11 @@ impl Handle {
         if let Some(refusal) = self.level_refusal(&body).or_else(|| self.bound_refusal(&body)) {
             return Ok(refusal);
         }
+        if let Some(refusal) =
+            crate::standby::handover::refusal(&self.group, &self.applied_state.catalog(), &body).await
+        {
+            return Ok(refusal);
+        }
         // Check only a level above the current one. Apply rejects any other level, and no member parks at such an
         // entry.
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()

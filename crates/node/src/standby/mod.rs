@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_probe;
 pub(crate) mod counting_duty;
+pub(crate) mod handover;
 pub(crate) mod loss_bound;
 pub(crate) mod monitor;
 pub(crate) mod promotion;

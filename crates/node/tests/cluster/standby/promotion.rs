@@ -2,7 +2,10 @@
 
 use futures::FutureExt;
 use futures::future::{join, select};
-use machine::{Body, Consistency, PlanMembers, PromotionError, PromotionRequest, Recover};
+use machine::{
+    Body, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, PlanMembers, PromotionError,
+    PromotionRequest, Recover, Serving,
+};
 use node::ExitReason;
 
 use super::{Regions, has_promised, ids, promote, request, set_bound};
@@ -221,5 +224,46 @@ fn offline_recovery_starts_above_a_promised_era() {
         let e = world.start("e", &[1], None).await;
         assert_eq!(world.add(&[&e], 1).await, "6");
         assert_eq!(machine::standby::Era::of(e.cluster.status().term).number, 1);
+    });
+}
+
+#[test]
+fn handover_requires_standbys_that_know_the_successor() {
+    simulate_hosts(async |hosts| {
+        let regions = Regions::new(hosts);
+        let (east, west) = regions.start().await;
+        let step = async |to: u64, step: HandoverStep| {
+            let (to, change) = (ClusterId(to), ChangeId(1));
+            let body = Body::HandOver(HandOver { to, change, step });
+            match regions.east.propose(&east.each_ref(), body).await {
+                Decision::Done { index } => Some(index),
+                _ => None,
+            }
+        };
+        let addresses = vec![crate::simulation::HOST.address(9).to_string()];
+        let fence = HandoverStep::Fence {
+            addresses: addresses.clone(),
+            hold_ms: 20_000,
+        };
+        regions.link_all(false);
+        let unannounced = step(8, fence.clone()).await.unwrap();
+        assert_eq!(step(8, HandoverStep::Commit { fence: unannounced }).await, None);
+        step(8, HandoverStep::Lift { fence: None }).await.unwrap();
+        step(9, HandoverStep::Announce { addresses }).await.unwrap();
+        assert_eq!(step(9, fence.clone()).await, None);
+
+        regions.link_all(true);
+        regions.east.settled(&[east.each_ref(), west.each_ref()].concat()).await;
+        regions.pass(1).await;
+        regions.link_all(false);
+        let fence = step(9, fence).await.unwrap();
+        step(9, HandoverStep::Commit { fence }).await.unwrap();
+        promote(&west[0]).await.unwrap();
+        let promoted = west
+            .iter()
+            .map(|it| it.cluster.catalog())
+            .find(|it| it.epoch() == 2)
+            .unwrap();
+        assert!(matches!(promoted.cluster.service.serving, Serving::Unresolved { .. }));
     });
 }
