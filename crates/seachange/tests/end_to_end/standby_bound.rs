@@ -23,6 +23,7 @@ async fn administrator_ends_a_suspension() {
     until(&environment, "the standby", || status()["can_take_over"] == true).await;
     assert!(status()["standbys"][0]["lag_ms"].is_u64());
     assert_mentions(&line.ok(&["members", "list"]), &["standby"]);
+    line.fails(&["members", "replace", "c", "d=127.0.0.1:1"], "--standby");
     assert_mentions(&line.ok(&["status"]), &[" standby ", "can take over"]);
 
     // Without a leader, the standby still describes itself.

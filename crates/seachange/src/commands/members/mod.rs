@@ -155,6 +155,7 @@ impl Command {
             }
             Command::Replace { old, new, flags } => {
                 let new = new.ok_or_else(|| missing_replacement(&old))?;
+                reject_standby(&flags.cluster, &environment, &old).await?;
                 change(flags, &environment, |members| replace(&members, &old, &new)).await
             }
             Command::Promote(MemberArguments { member, flags }) => {
@@ -244,6 +245,19 @@ fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, C
         },
     });
     Ok(voters_request(voters))
+}
+
+/// Rejects the replacement of a standby, because the new member would become a voter.
+async fn reject_standby(cluster: &ClusterFlags, environment: &Environment, old: &str) -> anyhow::Result<()> {
+    let list = cluster.admin(environment)?.here().cluster_members().await?;
+    if list.standbys.contains(&find_member(&list.members, old)?.node) {
+        let remedy = format!("Start the new node with --standby, and then run: seachange members remove {old}.");
+        let what = format!("{old} is a standby, and its replacement would become a voter");
+        return Err(CliError::failed(what, remedy)
+            .with_code(Code::ChangeRefused.name())
+            .into());
+    }
+    Ok(())
 }
 
 /// Parses `NAME=HOST:PORT`, which specifies a member that has not started yet.
