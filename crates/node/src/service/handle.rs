@@ -40,6 +40,7 @@ use crate::pipeline::driver::{Admission, Event, LeaderTerm, Order};
 use crate::pipeline::forwarded_batches;
 use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, LeaderCalls, is_alive};
+use crate::standby::handover;
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::cluster_reports::Period;
@@ -192,9 +193,8 @@ impl Handle {
         if let Some(refusal) = self.level_refusal(&body).or_else(|| self.bound_refusal(&body)) {
             return Ok(refusal);
         }
-        if let Some(refusal) =
-            crate::standby::handover::refusal(&self.group, &self.applied_state.catalog(), &body).await
-        {
+        let catalog = self.applied_state.catalog();
+        if let Some(refusal) = handover::refusal(self.leader.environment(), &self.group, &catalog, &body).await {
             return Ok(refusal);
         }
         // Check only a level above the current one. Apply rejects any other level, and no member parks at such an

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use environment::Environment;
 use machine::{Body, Catalog, Decision, HandoverStep, Serving, refused};
 
 use crate::limits::STANDBY_CALL_TIMEOUT;
@@ -13,7 +14,7 @@ use crate::raft::Group;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Waits briefly for the standbys if `body` begins or commits a handover. Returns a refusal if they remain behind.
-pub async fn refusal(group: &Group, catalog: &Catalog, body: &Body) -> Option<Decision> {
+pub async fn refusal(environment: &Environment, group: &Group, catalog: &Catalog, body: &Body) -> Option<Decision> {
     let Body::HandOver(request) = body.bare() else {
         return None;
     };
@@ -24,7 +25,6 @@ pub async fn refusal(group: &Group, catalog: &Catalog, body: &Body) -> Option<De
         (HandoverStep::Commit { .. }, Serving::Fenced { fence }) if recorded >= fence.index => {}
         _ => return None,
     }
-    let environment = group.peers().environment();
     let deadline = environment.clock.now() + STANDBY_CALL_TIMEOUT;
     while environment.clock.now() < deadline {
         let members = group.view().members;
