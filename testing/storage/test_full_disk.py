@@ -260,8 +260,13 @@ class FullDisk(unittest.TestCase):
         self.node.until("the end of the warning", lambda: not dry_run().get("warnings"))
 
     def test_disk_filled_by_release_recovers(self):
-        self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY)
+        self.start(3, "sh", "-c", UPGRADE, LEVEL_3_BINARY, BINARY, mib=144)
+        # The release writes past its reserve by a varying amount, which could keep the next binary from starting.
+        ballast = self.disk / "ballast"
+        ballast.write_bytes(bytes(16 << 20))
         self.fill(1024, is_paced=True)
+        ballast.unlink()
+        self.add_ballast(30)
         self.upgrade()
         self.node.call("POST", "/v1/level/raise", {})
         self.node.until("the conversion", lambda: "state_live_bytes" in self.node.request("GET", "/metrics").decode())
