@@ -17,19 +17,22 @@ use crate::{Feature, Misuse, Row, TimeMs};
 /// The source of the idempotency keys of one command's calls.
 pub(crate) struct CallKeys<'a> {
     command: &'a RequestView<'a>,
-    trigger: Trigger,
-    /// The number of the command's calls so far, by the hash of their HTTP request.
-    counts: BTreeMap<u128, u64>,
+    trigger: &'a Trigger,
+    /// Boxed, because most commands make no call, and each one creates and drops this value.
+    counts: Option<Box<Counts>>,
 }
+
+/// The number of the command's calls so far, by the hash of their HTTP request.
+#[derive(Default)]
+struct Counts(BTreeMap<u128, u64>);
 
 impl<'a> CallKeys<'a> {
     #[inline]
-    pub(crate) fn new(command: &'a RequestView<'a>, trigger: Trigger) -> Self {
-        let counts = BTreeMap::new();
+    pub(crate) fn new(command: &'a RequestView<'a>, trigger: &'a Trigger) -> Self {
         CallKeys {
             command,
             trigger,
-            counts,
+            counts: None,
         }
     }
 
@@ -51,7 +54,7 @@ impl<'a> CallKeys<'a> {
             &call.headers.to_bytes(),
             &call.body,
         ]);
-        let count = self.counts.entry(request).or_default();
+        let count = self.counts.get_or_insert_default().0.entry(request).or_default();
         *count += 1;
         let parts = [&cause.to_le_bytes()[..], &request.to_le_bytes(), &count.to_le_bytes()];
         Ok(Some(CallId(sha256_of_parts(&parts))))
@@ -61,7 +64,7 @@ impl<'a> CallKeys<'a> {
     fn cause(&self, buffer: &mut RowBuffer<'_>) -> Result<Option<u128>, Misuse> {
         let command = self.command;
         let incarnation = buffer.tables.catalog.incarnations.get(command.application).copied();
-        let identity = match &self.trigger {
+        let identity = match self.trigger {
             // The payload is omitted, because the endpoint may respond differently the second time.
             Trigger::Result(call) => return Ok(Some(sha256_of_parts(&[b"result", &call.0.to_le_bytes()]))),
             Trigger::Timer { due, key } if !is_latest_timer(buffer, *due, key)? => None,

@@ -264,7 +264,7 @@ impl Machine {
             index,
             position,
         };
-        let mut path = self.command_path(&origin, tables, request, &*world.txn, world.converter);
+        let mut path = self.command_path(&origin, tables, request, &self.trigger, &*world.txn, world.converter);
         path.buffer.swap_effects(&mut self.effects);
         let mut context = CommandContext::command(&mut path, position as u64, self.entropy_at(position));
         let mut outcome = world
@@ -308,13 +308,14 @@ impl Machine {
         origin: &WriteOrigin<'_>,
         tables: &'a Tables<'a>,
         request: &'a RequestView<'_>,
+        trigger: &'a Trigger,
         state: &'a dyn StateRead,
         converter: &'a mut dyn Applications,
     ) -> WritePath<'a> {
         let mut path = WritePath::new(origin, tables, state, converter, self.position.time);
         path.buffer.hide_expired_at(self.expired_until());
         path.buffer.caller = request.caller.as_deref();
-        path.calls.keys = Some(CallKeys::new(request, self.trigger.clone()));
+        path.calls.keys = Some(CallKeys::new(request, trigger));
         path
     }
 

@@ -119,7 +119,14 @@ impl Machine {
             version,
             payload,
         };
-        let mut path = self.command_path(&self.next_origin(request), tables, request, state, converter);
+        let mut path = self.command_path(
+            &self.next_origin(request),
+            tables,
+            request,
+            &self.trigger,
+            state,
+            converter,
+        );
         // No entry has this position, so the result reveals nothing about the random numbers of a later command.
         let mut context = CommandContext::command(&mut path, u64::MAX, Entropy::Secret);
         let mut outcome = applications

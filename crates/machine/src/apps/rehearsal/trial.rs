@@ -102,7 +102,7 @@ impl Machine {
             index: at.index,
             position: at.position,
         };
-        let mut path = self.command_path(&origin, &candidate, request, read, converter);
+        let mut path = self.command_path(&origin, &candidate, request, &self.trigger, read, converter);
         let manifest = &candidate.version.manifest;
         let outcome = match raised {
             Err(failure) => Outcome::Failed(failure),
