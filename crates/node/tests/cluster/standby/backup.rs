@@ -238,7 +238,7 @@ fn interrupted_promotion_keeps_removed_standbys() {
         let (east, [d, e, f]) = regions.start().await;
         set_bound(&regions, &east, 20_000).await;
         regions.east.settled(&[&east[0], &d, &e, &f]).await;
-        lose_voters_after_removing(&regions, east, ids([&d, &e, &f])).await;
+        lose_voters_after_removing(&regions, east, ids([&d, &e])).await;
         let isolate_d = |is_cut: bool| {
             for (from, to) in [(0, 1), (0, 2), (1, 0), (2, 0)] {
                 regions
