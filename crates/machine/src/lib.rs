@@ -89,7 +89,7 @@ pub use log::row::Row;
 pub use manifest::{DOCUMENTS, EVENT_VERSION_FIRST, Manifest};
 pub use members::model::{
     Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberUpdate, MembershipOptions,
-    NamedNode, Newcomer, PlanDirection, PlanMembers, Recover, Recovered, Roster, UpdateMember, When,
+    NamedNode, Newcomer, Node, PlanDirection, PlanMembers, Recover, Recovered, Roster, UpdateMember, When,
 };
 pub use members::{UNNAMED, may_fail};
 pub use migration::model::cutover::{
@@ -136,7 +136,7 @@ pub use security::model::grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Righ
 pub use security::model::tls::{PlanSecurity, Security, SecurityChange};
 pub use shared_map::SharedMap;
 pub use state::catalog::history::HistoryId;
-pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Section};
+pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Section};
 pub use state::checkpoint_meta::{CheckpointMeta, RowSums};
 pub use state::comparison::{Comparison, Difference};
 pub use state::machine::{LEVEL_MAX, Machine, Output, World};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::log::codec::{Codec, Error, Reader};
-use crate::{Feature, Index, NodeId, TimeMs, numbered, record, variants};
+use crate::{Feature, Index, Level, NodeId, TimeMs, numbered, record, variants};
 
 /// A node, with the name that it had at the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,6 +125,31 @@ record!(MemberCatalog {
     leadership_request,
     options,
     recoveries
+});
+
+/// A node as registered in the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// A random number generated when the node's data directory was created.
+    pub nonce: u64,
+    /// The name that the operator chose.
+    pub name: String,
+    /// `HOST:PORT` of the peer protocol.
+    pub peer_address: String,
+    /// `HOST:PORT` of HTTP and the client protocol.
+    pub http_address: String,
+    /// The highest level that the node's binary supports.
+    pub level_max: Level,
+    /// The binary's version string. Informational only.
+    pub binary: String,
+}
+record!(Node {
+    nonce,
+    name,
+    peer_address,
+    http_address,
+    level_max,
+    binary
 });
 
 /// The attributes of one member.

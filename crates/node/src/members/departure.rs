@@ -4,16 +4,23 @@
 use crate::background::StateWatch;
 use crate::peer::Peers;
 use crate::peer::dismissal::Dismissed;
-use crate::standby::promotion::Promoter;
+use crate::raft::EraFence;
 use crate::state::lifecycle::Lifecycle;
 
-pub async fn run(mut watch: StateWatch, peers: Peers, promoter: Promoter, lifecycle: Lifecycle) {
+/// `removal_reason` returns the reason for this node's removal, once that is permanent.
+pub async fn run(
+    mut watch: StateWatch,
+    peers: Peers,
+    fence: EraFence,
+    lifecycle: Lifecycle,
+    removal_reason: impl Fn() -> Option<String>,
+) {
     while watch.changed().await {
-        if let Some(reason) = promoter.removal_reason(peers.node()) {
+        if let Some(reason) = removal_reason() {
             return lifecycle.removed(&reason);
         }
         let mut dismissals = peers.take_dismissals();
-        dismissals.retain(|dismissed| dismissed.binds(promoter.fence.era()));
+        dismissals.retain(|dismissed| dismissed.binds(fence.era()));
         if let Some(dismissed) = dismissals.iter().max_by_key(|dismissed| dismissed.era) {
             return obey(dismissed, &lifecycle);
         }

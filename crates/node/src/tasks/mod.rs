@@ -109,7 +109,11 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
         availability::run(watch(node), node.clone())
     });
     spawn(node, "departure", |node| {
-        departure::run(watch(node), peers(node), node.promoter.clone(), lifecycle(node))
+        let (promoter, me) = (node.promoter.clone(), node.promoter.group.node());
+        let fence = promoter.fence.clone();
+        departure::run(watch(node), peers(node), fence, lifecycle(node), move || {
+            promoter.removal_reason(me)
+        })
     });
     spawn(node, "attributes", move |node| {
         attributes::run(watch(node), proposer(node), config.attributes.clone())

@@ -23,7 +23,7 @@ use crate::tables::model::remainders::Store;
 use crate::tables::model::timers::failed_timers_of;
 use crate::{
     AUDIT_STREAM, Access, Admission, ArchiveSummary, Cause, Certificates, Change, ChangeId, ClusterId, Code, Contract,
-    Conversions, Digest, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId,
+    Conversions, Digest, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, Node, NodeId,
     RecordedMove, RegisterNode, Rehearsal, RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service,
     Setting, Skipped, TableId, TimeMs, Version, feed_of, record,
 };
@@ -223,31 +223,6 @@ record!(Module {
     bytes_total,
     local_bytes,
     since
-});
-
-/// A node as registered in the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Node {
-    /// A random number generated when the node's data directory was created.
-    pub nonce: u64,
-    /// The name that the operator chose.
-    pub name: String,
-    /// `HOST:PORT` of the peer protocol.
-    pub peer_address: String,
-    /// `HOST:PORT` of HTTP and the client protocol.
-    pub http_address: String,
-    /// The highest level that the node's binary supports.
-    pub level_max: Level,
-    /// The binary's version string. Informational only.
-    pub binary: String,
-}
-record!(Node {
-    nonce,
-    name,
-    peer_address,
-    http_address,
-    level_max,
-    binary
 });
 
 impl From<RegisterNode> for Node {
