@@ -238,7 +238,14 @@ fn interrupted_promotion_keeps_removed_standbys() {
         let (east, [d, e, f]) = regions.start().await;
         set_bound(&regions, &east, 20_000).await;
         regions.east.settled(&[&east[0], &d, &e, &f]).await;
-        lose_voters_after_removing(&regions, east, ids([&d, &e])).await;
+        // The standbys still have the bound, so the candidate waits after their promises.
+        regions.link_all(false);
+        let unset = machine::ChangeSetting {
+            setting: machine::Setting::StandbyLagMaxMs,
+            value: None,
+        };
+        regions.east.propose(&east.each_ref(), Body::ChangeSetting(unset)).await;
+        lose_voters_after_removing(&regions, east, ids([&d, &e, &f])).await;
         let isolate_d = |is_cut: bool| {
             for (from, to) in [(0, 1), (0, 2), (1, 0), (2, 0)] {
                 regions
