@@ -211,7 +211,7 @@ impl ApplyContext<'_, '_> {
             self.put(&key, &batches)?;
             return Ok(base);
         }
-        self.require_sequence(id, known.as_ref(), batches.last(), &appended)?;
+        self.require_sequence(id, known.as_ref(), batches.last(), &appended, can_continue)?;
         let base = append(self, 0)?;
         (appended.base, appended.count) = (base, count - self.commands_left);
         self.remember_batch(&key, batches, appended)?;
@@ -225,12 +225,15 @@ impl ApplyContext<'_, '_> {
     }
 
     /// Checks that a batch continues its producer's sequence. After a promotion, it must start a new epoch.
+    ///
+    /// Commands are exempt unless there is a gap, because a retried command repeats its calls' keys only in the same epoch.
     fn require_sequence(
         &self,
         id: u64,
         known: Option<&Producer>,
         last: Option<&Appended>,
         batch: &Appended,
+        has_commands: bool,
     ) -> Result<(), KafkaError> {
         let catalog = &self.machine.catalog;
         let precedes_promotion = match known {
@@ -238,10 +241,13 @@ impl ApplyContext<'_, '_> {
             None => catalog.issued_before_promotion(id, i64::MAX as u64).is_some(),
         };
         let starts_epoch = batch.first == 0 && batch.epoch > last.map_or(0, |last| last.epoch);
-        if precedes_promotion && !starts_epoch {
+        let checked = batch.require_after(last, known.is_some_and(|known| known.has_full_history));
+        let has_no_gap = checked.is_ok() && (last.is_some() || batch.first == 0);
+        let may_continue = starts_epoch || (has_commands && has_no_gap);
+        if precedes_promotion && !may_continue {
             return Err(promotion::fenced());
         }
-        batch.require_after(last, known.is_some_and(|known| known.has_full_history))
+        checked
     }
 
     fn remember_batch(&mut self, key: &[u8], mut batches: Vec<Appended>, new: Appended) -> Result<(), StateError> {

@@ -225,6 +225,13 @@ fn retried_kafka_record_repeats_its_key() {
     };
     let mut new = old.promoted();
     let second = produce(&mut old, 0, &["put=a", "put=a"]);
+    let gap = Sequenced {
+        producer,
+        epoch: 0,
+        first: 2,
+    };
+    let after_gap = new.operate(super::kafka::keyed("notes.commands.in", Some(gap), &["put=a"]));
+    assert_eq!(after_gap, Err(crate::kafka::Code::INVALID_PRODUCER_EPOCH));
     let first = produce(&mut new, 0, &["put=a"]);
     assert_eq!(produce(&mut new, 1, &["put=a"]), second);
     assert_ne!(first, second);
