@@ -134,7 +134,7 @@ test("spares and critical zones are shown", async ({ page, startCluster }) => {
   await open(page, cluster.node("a"), "/members");
   await expect(rowOf(page, "second")).toContainText("Voter");
   await cluster.addNode("third", "--zone", `north${HTML}`);
-  await expect(rowOf(page, "third")).toContainText(/Spare.*Ready/);
+  await expect(rowOf(page, "third")).toContainText("ReadySpare");
   await open(page, cluster.node("a"), "/");
   await expect(page.getByText(`Depends on the voters without a zone and zone north${HTML}`)).toBeVisible();
 });
