@@ -136,5 +136,5 @@ test("spares and critical zones are shown", async ({ page, startCluster }) => {
   await cluster.addNode("third", "--zone", `north${HTML}`);
   await expect(rowOf(page, "third")).toContainText("ReadySpare");
   await open(page, cluster.node("a"), "/");
-  await expect(page.getByText(`Depends on the voters without a zone and zone north${HTML}`)).toBeVisible();
+  await expect(page.getByText(`Depends on zone north${HTML} and zone zone-a`)).toBeVisible();
 });

@@ -145,6 +145,12 @@ const STEPS: &[Step] = &[
         ],
         run: |cluster| Box::pin(grant_collection(cluster)),
     },
+    // The next step restricts joining.
+    Step {
+        name: "standby",
+        features: &[Feature::Standbys],
+        run: |cluster| Box::pin(add_and_remove_standby(cluster)),
+    },
     Step {
         name: "admission",
         features: &[Feature::Admission, Feature::Revocation],
@@ -201,11 +207,6 @@ const STEPS: &[Step] = &[
         name: "held",
         features: &[Feature::HeldCalls, Feature::DerivedCallKeys],
         run: |cluster| Box::pin(hold_call(cluster)),
-    },
-    Step {
-        name: "standby",
-        features: &[Feature::Standbys],
-        run: |cluster| Box::pin(add_and_remove_standby(cluster)),
     },
     Step {
         name: "topology",
