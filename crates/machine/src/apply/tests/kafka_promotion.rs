@@ -77,3 +77,23 @@ fn idempotent_producer_is_fenced_without_a_gap() {
         );
     }
 }
+
+#[test]
+fn batch_in_another_partition_keeps_the_fence() {
+    let mut old = cluster();
+    assert_eq!(old.create("other", 1, &[]), "done");
+    let producer = old.operate(Operation::NewProducer).unwrap();
+    old.operate(batch(producer, 0, 0)).unwrap();
+    let mut new = old.promoted();
+    let mut elsewhere = batch(producer, 1, 0);
+    if let Operation::Produce { produce } = &mut elsewhere {
+        produce.topic = "other".into();
+    }
+    new.operate(elsewhere).unwrap();
+    for first in [2, 4] {
+        assert_eq!(
+            new.operate(batch(producer, 0, first)),
+            Err(Code::INVALID_PRODUCER_EPOCH)
+        );
+    }
+}
