@@ -232,9 +232,8 @@ fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
 }
 
 fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, CliError> {
-    let removed = find_member(members, old)?.node;
-    let mut voters = voter_ids(members, Some(removed));
-    voters.push(match address_of(new) {
+    let mut request = remove(members, old)?;
+    request.voters.push(match address_of(new) {
         Some(_) => new.to_owned(),
         None => match find_member(members, new)? {
             incoming if incoming.voter => {
@@ -244,7 +243,9 @@ fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, C
             incoming => incoming.node.to_string(),
         },
     });
-    Ok(voters_request(voters))
+    // A learner that replaces itself is only promoted.
+    request.remove.retain(|node| !request.voters.contains(node));
+    Ok(request)
 }
 
 /// Rejects the replacement of a standby, because the new member would become a voter.
@@ -572,5 +573,25 @@ pub(super) async fn wait_for_change(admin: &Admin, environment: &Environment, id
         }
         polls += 1;
         environment.sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_learner_is_removed() {
+        let members = [1, 2, 3].map(|node| {
+            let member = serde_json::json!({
+                "node": node, "name": format!("n{node}"), "http_address": "", "peer_address": "", "voter": node == 1,
+                "leader": false, "binary": ""
+            });
+            serde_json::from_value(member).unwrap()
+        });
+        for (old, expected) in [("n1", ["3", ""]), ("n2", ["1,3", "2"]), ("n3", ["1,3", ""])] {
+            let request = replace(&members, old, "n3").unwrap();
+            assert_eq!([request.voters.join(","), request.remove.join(",")], expected);
+        }
     }
 }
