@@ -14,7 +14,7 @@ use axum::Json;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use client::wire::{
-    CarriedParameters, Code, ConfirmedReopenRequest, HandoverDecided, HandoverRecord, HandoverRequest,
+    COPY_OF_HEADER, CarriedParameters, Code, ConfirmedReopenRequest, HandoverDecided, HandoverRecord, HandoverRequest,
     HandoverStepName, RESTORED_FROM_HEADER, SUCCESSORS_HEADER, ServedBy,
 };
 use machine::log::codec::Codec;
@@ -73,7 +73,14 @@ pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
     };
     let restored_from = Vec::from_iter(catalog.lineage.restored_from.iter().map(|one| one.name()));
     let origin = (!restored_from.is_empty()).then(|| [(RESTORED_FROM_HEADER, restored_from.join(","))]);
-    Ok(([(SUCCESSORS_HEADER, successors(&catalog))], origin, Json(record)).into_response())
+    let source = catalog.copied_cluster().map(|source| [(COPY_OF_HEADER, source.name())]);
+    Ok((
+        [(SUCCESSORS_HEADER, successors(&catalog))],
+        origin,
+        source,
+        Json(record),
+    )
+        .into_response())
 }
 
 pub(super) fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {

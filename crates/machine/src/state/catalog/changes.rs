@@ -3,8 +3,8 @@
 use super::Catalog;
 use crate::change::model::history::TextEvent;
 use crate::{
-    Change, ChangeEvent, ChangeEventKind, ChangeId, Feature, Index, Migration, NamedNode, NodeId, Raise, Serving,
-    Subject, TimeMs, Upgrade,
+    Change, ChangeEvent, ChangeEventKind, ChangeId, ClusterId, Feature, Index, Migration, NamedNode, NodeId, Raise,
+    Serving, Subject, TimeMs, Upgrade,
 };
 
 impl Catalog {
@@ -102,6 +102,19 @@ impl Catalog {
         whole
             .map(|(id, _, migration)| (migration.plan.application.as_str(), id))
             .chain(provisional.flat_map(|it| it.cursor.applications.iter().map(|name| (name.as_str(), it.change))))
+    }
+
+    /// Returns the cluster from which all of this cluster's applications and topics are being migrated. Until a cutover,
+    /// this cluster then accepts no commands or records.
+    #[must_use]
+    pub fn copied_cluster(&self) -> Option<ClusterId> {
+        let topics = self.topic_migration().map(|(migration, _)| migration);
+        let whole = || self.migrations().map(|(.., it)| it).filter(|it| it.plan.whole);
+        let source = whole().chain(topics).next()?.plan.cluster;
+        let is_copied = |name: &String| whole().any(|it| it.plan.cluster == source && it.plan.application == *name);
+        let copies_topics = topics.is_some_and(|it| it.plan.cluster == source);
+        let is_maintained = |name: &String| copies_topics && self.maintained_copy(name).is_some();
+        (self.applications.keys().all(is_copied) && self.topics.keys().all(is_maintained)).then_some(source)
     }
 
     /// Returns whether this cluster is serving client requests.

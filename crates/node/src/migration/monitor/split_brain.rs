@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::HttpRequest;
-use client::wire::{HandoverRecord, RESTORED_FROM_HEADER, ServedBy};
+use client::wire::{COPY_OF_HEADER, HandoverRecord, RESTORED_FROM_HEADER, ServedBy};
 use machine::{Catalog, ClusterId, Problem, ProblemKind};
 
 use super::{Backoff, Monitor};
@@ -57,8 +57,8 @@ impl Probes {
             let backoff = self.0.entry(address.clone()).or_default();
             backoff.record(related.is_some(), now);
             if let Some(record) = related
+                .filter(|it| it.competes_with(catalog.cluster.id))
                 .map(|it| it.record)
-                .filter(|it| it.served_by == ServedBy::Itself)
                 && let Ok(cluster) = u64::from_str_radix(&record.cluster, 16).map(ClusterId)
             {
                 let rival = || rival(catalog.cluster.id, cluster, known_as, address);
@@ -92,9 +92,16 @@ fn rival(own: ClusterId, cluster: ClusterId, known_as: ClusterId, address: Strin
 struct Response {
     record: HandoverRecord,
     restored_from: Vec<String>,
+    copy_of: Option<String>,
 }
 
 impl Response {
+    /// Returns whether the cluster accepts writes that `own` accepts too. A cluster that has lost its cutover is still a
+    /// copy of its source.
+    fn competes_with(&self, own: ClusterId) -> bool {
+        self.record.served_by == ServedBy::Itself && self.copy_of != Some(own.name())
+    }
+
     /// Returns whether one of the two clusters has taken over from the other, or from a cluster whose backup the other
     /// was restored from. A source that has not confirmed the end of its migration is related too.
     fn is_related_to(&self, catalog: &Catalog) -> bool {
@@ -110,11 +117,12 @@ impl Response {
 async fn probe(monitor: &Monitor, address: &String) -> Result<Response, Error> {
     let remote = observer(&monitor.watch.environment, std::slice::from_ref(address))?;
     let response = remote.http().send_once(&HttpRequest::get("/v1/handover")).await?;
-    let header = response.headers.get(RESTORED_FROM_HEADER);
-    let header = header.and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let header = |name| response.headers.get(name).and_then(|value| value.to_str().ok());
+    let restored_from = header(RESTORED_FROM_HEADER).unwrap_or_default();
     Ok(Response {
         record: response.json()?,
-        restored_from: header.split_terminator(',').map(str::to_owned).collect(),
+        restored_from: restored_from.split_terminator(',').map(str::to_owned).collect(),
+        copy_of: header(COPY_OF_HEADER).map(str::to_owned),
     })
 }
 
@@ -151,7 +159,15 @@ mod tests {
                 predecessors: names(took_over_from),
             };
             let restored_from = names(restored_from);
-            let response = Response { record, restored_from };
+            let response = Response {
+                record,
+                restored_from,
+                copy_of: Some(ClusterId(own).name()),
+            };
+            assert_eq!(
+                [own, other].map(|it| response.competes_with(ClusterId(it))),
+                [false, true]
+            );
             assert_eq!(response.is_related_to(&catalog), is_related, "{:?}", response.record);
         }
     }

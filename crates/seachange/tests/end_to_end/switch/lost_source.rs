@@ -1,6 +1,6 @@
 //! Clusters that serve although the source of their migrations is lost.
 
-use client::wire::{Code, HealthCode};
+use client::wire::{COPY_OF_HEADER, Code, HealthCode};
 use client::{Http, HttpRequest, Options};
 
 use super::conclusion::{admin, finding};
@@ -24,7 +24,16 @@ async fn only_unconfirmed_stop_is_a_split_brain() {
     })
     .await;
 
+    let http = Http::new(environment.clone(), Options::new(green.addresses())).unwrap();
+    let copy_of = async || {
+        let response = http.send_once(&HttpRequest::get("/v1/handover")).await.unwrap();
+        let source = response.headers.get(COPY_OF_HEADER);
+        source.map(|it| it.to_str().unwrap().to_owned())
+    };
+    assert_eq!(copy_of().await, None);
     let id = start();
+    let source = admin(&blue, &environment).status().await.unwrap().cluster;
+    assert_eq!(copy_of().await, Some(source));
     blue.kill(0).unwrap();
     at_green.ok(&["migrate", "stop", &id]);
     blue.restart(0).await.unwrap();

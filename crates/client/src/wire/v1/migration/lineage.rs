@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 /// their ids, separated by commas. It is absent if there are none, and in releases before 0.3.0.
 pub const RESTORED_FROM_HEADER: &str = "seachange-restored-from";
 
+/// The response header of `GET /v1/handover` that has the id of the cluster from which all applications and topics are
+/// being migrated. It is absent if this cluster accepts writes to any of them, and in releases before 0.5.0.
+pub const COPY_OF_HEADER: &str = "seachange-copy-of";
+
 /// The body of `POST /v1/takeovers/{takeover}/force`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

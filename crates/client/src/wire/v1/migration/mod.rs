@@ -23,7 +23,7 @@ pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportDryRun, Impo
 pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, RetainedTable};
 pub use kafka::{KafkaMigrationReport, KafkaMigrationRequest, KafkaMigrationState, KafkaSwitchRequest};
 pub use lineage::{
-    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, ForceRequest, LineageRecord, OtherCluster,
+    COPY_OF_HEADER, ClusterReport, ConfirmedReopenRequest, FinalizeRequest, ForceRequest, LineageRecord, OtherCluster,
     RESTORED_FROM_HEADER, RelatedCluster, ReportedPosition, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
 };
 pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
