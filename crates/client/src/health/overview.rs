@@ -1,6 +1,6 @@
 //! Combines the members' responses into one description of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::thresholds::FAILED_TIMERS_LEVEL;
 use super::{MemberObservation, Observations, Zones};
@@ -24,6 +24,7 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
         let total = clients.entry(connected.binary.clone()).or_default();
         *total = total.saturating_add(connected.connections);
     }
+    let voters = voter_sets(&members, newest);
     let failed_timers = observations.failed_timers.clone();
     ClusterOverview {
         cluster: first.cluster.clone(),
@@ -39,8 +40,8 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
         backup: observations.backup.clone(),
         paused: observations.paused,
         committed,
-        may_fail: fault_tolerance(&members),
-        zones: zone_tolerance(&members),
+        may_fail: voters.iter().map(|set| fault_tolerance(set)).min().flatten(),
+        zones: zone_tolerance(&voters),
         topology: newest.topology.clone(),
         members,
         clients,
@@ -82,26 +83,36 @@ fn member_health(member: &Member, observed: &MemberObservation, committed: u64, 
     }
 }
 
+/// Returns the sets of voters that must each provide a majority. A joint configuration has two.
+fn voter_sets<'m>(members: &'m [MemberHealth], newest: &NodeStatus) -> Vec<Vec<&'m MemberHealth>> {
+    if newest.joint_voters.is_empty() {
+        return vec![members.iter().filter(|member| member.voter).collect()];
+    }
+    let set = |ids: &Vec<u64>| members.iter().filter(|member| ids.contains(&member.node)).collect();
+    newest.joint_voters.iter().map(set).collect()
+}
+
 /// Returns how many more voters may fail, or `None` if fewer than a majority are reachable.
 ///
 /// Only ready voters count. A rebuilt voter is reachable but cannot vote yet, and it may report a different reason,
 /// such as lag.
-fn fault_tolerance(members: &[MemberHealth]) -> Option<u64> {
-    let voters = || members.iter().filter(|member| member.voter);
-    let reachable = || voters().filter(|member| member.reachable);
-    let majority = voters().count() / 2 + 1;
+fn fault_tolerance(voters: &[&MemberHealth]) -> Option<u64> {
+    let reachable = || voters.iter().filter(|member| member.reachable);
+    let majority = voters.len() / 2 + 1;
     let ready = reachable().filter(|member| member.not_ready.is_none()).count();
     (reachable().count() >= majority).then(|| ready.saturating_sub(majority) as u64)
 }
 
 /// Returns the zone failures that the ready voters survive, or `None` if no voter has declared a zone.
-fn zone_tolerance(members: &[MemberHealth]) -> Option<ZoneTolerance> {
-    let voters = || members.iter().filter(|member| member.voter);
-    let zones: Zones<'_> = voters()
-        .map(|member| (member.zone.as_str(), member.reachable && member.not_ready.is_none()))
-        .collect();
-    voters().any(|member| !member.zone.is_empty()).then(|| ZoneTolerance {
-        may_fail: zones.may_fail() as u64,
-        critical: zones.critical().map(str::to_owned).collect(),
+fn zone_tolerance(sets: &[Vec<&MemberHealth>]) -> Option<ZoneTolerance> {
+    sets.iter().flatten().find(|member| !member.zone.is_empty())?;
+    let zones = Vec::from_iter(sets.iter().map(|voters| {
+        let voters = voters.iter();
+        Zones::from_iter(voters.map(|member| (member.zone.as_str(), member.reachable && member.not_ready.is_none())))
+    }));
+    let critical = BTreeSet::from_iter(zones.iter().flat_map(Zones::critical));
+    Some(ZoneTolerance {
+        may_fail: zones.iter().map(Zones::may_fail).min()? as u64,
+        critical: critical.into_iter().map(str::to_owned).collect(),
     })
 }

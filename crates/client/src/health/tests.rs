@@ -280,6 +280,21 @@ fn isolated_member_is_unready_and_adds_no_tolerance() {
 }
 
 #[test]
+fn joint_configuration_needs_both_majorities() {
+    let may_fail = |new: &[u64]| {
+        let report = report(|it| {
+            stop(&mut it.members[2]);
+            let statuses = it.members.iter_mut().flat_map(|member| &mut member.status);
+            for status in statuses.chain([&mut it.first]) {
+                status.joint_voters = vec![vec![1, 2, 3], new.to_vec()];
+            }
+        });
+        report.overview.may_fail
+    };
+    assert_eq!([may_fail(&[2]), may_fail(&[2, 3])], [Some(0), None]);
+}
+
+#[test]
 fn clients_are_counted_by_release() {
     let report = report(|it| {
         for (member, binary) in it.members.iter_mut().zip(["0.1.0", "0.2.0", "0.1.0"]) {

@@ -136,6 +136,8 @@ pub(crate) fn of_node(api: &Api) -> NodeStatus {
         .unwrap_or_default();
     shown.elections = status.elections;
     shown.log_ahead_ms = status.log_ahead_ms;
+    let ids = |voters: &Vec<machine::NodeId>| voters.iter().map(|node| node.0).collect();
+    shown.joint_voters = status.joint_voters.iter().map(ids).collect();
     shown.linked = api.linked.clone();
     shown.process_ms = u64::try_from(api.environment.clock.now().0.as_millis()).ok();
     shown.clients = clients.collect();

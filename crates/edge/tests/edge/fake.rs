@@ -732,6 +732,7 @@ impl Overview for Fake {
                     caught_up_in_ms: None,
                 },
             ],
+            joint_voters: Vec::new(),
             parked: state.parked.clone(),
             problems: Vec::new(),
             log_ahead_ms: state.log_ahead_ms,

@@ -71,6 +71,8 @@ pub struct Status {
     pub level: Level,
     /// Members, by id.
     pub members: Vec<MemberStatus>,
+    /// The old and the new voters of a joint configuration, or nothing. Each set must provide a majority.
+    pub joint_voters: Vec<Vec<NodeId>>,
     /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
     /// The known problems with the cluster's data or service.

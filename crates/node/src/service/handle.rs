@@ -652,6 +652,7 @@ impl Overview for Handle {
             clock_off_ms: self.metrics.clock_skew_ms.get(),
             level: summary.catalog.cluster.level,
             members: member_status::of(self, &view),
+            joint_voters: member_status::joint_voters(self),
             problems,
             parked: summary.parked,
             log_ahead_ms: self.metrics.log_ahead_ms.get(),

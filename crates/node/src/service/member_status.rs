@@ -1,6 +1,6 @@
 //! The members as a node reports them to operators.
 
-use machine::{MemberStatus, Role};
+use machine::{MemberStatus, NodeId, Role};
 
 use super::handle::Handle;
 use crate::raft::View;
@@ -25,4 +25,9 @@ pub(super) fn of(handle: &Handle, view: &View) -> Vec<MemberStatus> {
         }
     });
     members.collect()
+}
+
+pub(super) fn joint_voters(handle: &Handle) -> Vec<Vec<NodeId>> {
+    let sets = Some(handle.group.voter_sets()).filter(|sets| sets.len() > 1);
+    sets.into_iter().flatten().map(Vec::from_iter).collect()
 }

@@ -123,6 +123,9 @@ pub struct NodeStatus {
     /// The node's view of the standbys, if the cluster has any, or a bound on their lag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::wire::v1::NodeStandbyStatus>,
+    /// The ids of the old and of the new voters, during a joint configuration. Each set must provide a majority.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joint_voters: Vec<Vec<u64>>,
 }
 
 impl NodeStatus {
@@ -175,6 +178,7 @@ impl NodeStatus {
             stored_bytes: None,
             topology: None,
             standby: None,
+            joint_voters: Vec::new(),
         }
     }
 }
