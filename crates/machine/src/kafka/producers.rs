@@ -238,9 +238,8 @@ impl ApplyContext<'_, '_> {
         let catalog = &self.machine.catalog;
         let is_old_id = || catalog.issued_before_promotion(id, i64::MAX as u64).is_some();
         // A batch that was accepted in another partition does not lift the fence of the producer's first epoch.
-        let is_first_epoch = batch.epoch == 0 && id > ProducerEpoch::ID_MASK;
         let precedes_promotion = match known {
-            Some(known) => catalog.was_promoted_since(known.used) || (is_first_epoch && !has_commands && is_old_id()),
+            Some(known) => catalog.was_promoted_since(known.used) || (batch.epoch == 0 && !has_commands && is_old_id()),
             None => is_old_id(),
         };
         let starts_epoch = batch.first == 0 && batch.epoch > last.map_or(0, |last| last.epoch);
