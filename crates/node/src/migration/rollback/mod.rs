@@ -43,7 +43,7 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             done = Some(*index);
             continue;
         }
-        match plan(&clusters, &*commands, &mut installer, &catalog, fence, *index).await {
+        match plan(&watch, &clusters, &*commands, &mut installer, &catalog, fence, *index).await {
             Ok(()) => {
                 (done, installer) = (Some(*index), Installer::default());
                 *watch.state.cluster_reports.reversed_handover.lock() = done;
@@ -60,6 +60,14 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
                 watch.environment.sleep(TAKEOVER_PAUSE).await;
             }
         }
+    }
+}
+
+/// Fails if this cluster has reopened while it waited for its successor. A reverse migration would overwrite its new writes.
+pub(super) fn require_handed_over(watch: &StateWatch, fence: &Fence) -> Result<(), Error> {
+    match watch.catalog().cluster.service.successor() {
+        Some(current) if current.index == fence.index => Ok(()),
+        Some(_) | None => Err(Error::Blocked("this cluster is taking its clients back".to_owned())),
     }
 }
 
@@ -134,6 +142,7 @@ impl Switch {
 
 /// Plans a reverse migration for each migration that was part of the takeover.
 async fn plan(
+    watch: &StateWatch,
     clusters: &RemoteClusters,
     commands: &dyn Commands,
     installer: &mut Installer,
@@ -157,6 +166,7 @@ async fn plan(
     } else {
         0
     };
+    require_handed_over(watch, fence)?;
     // A revert may be waiting, so the plans are proposed together. Those of whole applications come last, because a
     // takeover adds every table that they lack to a new migration.
     reversals.sort_by_key(|reversal| reversal.plan.whole);

@@ -12,6 +12,7 @@ use crate::background::StateWatch;
 use crate::limits::MIGRATION_RETRY_PAUSE;
 use crate::migration::Error;
 use crate::migration::remote::observer;
+use crate::migration::rollback::require_handed_over;
 
 #[derive(Default)]
 pub(super) struct Planner {
@@ -69,6 +70,7 @@ async fn attempt(watch: &StateWatch, commands: &dyn Commands, catalog: &Catalog,
         rate: switch.rate,
         deadline: None,
     };
+    require_handed_over(watch, fence)?;
     let refusal = match catalog.plan_topic_migration(&page, options) {
         Ok(plan) => match commands.propose(Body::MigrateTopics(plan)).await? {
             Decision::Refused { reason, .. } => Some(reason),

@@ -116,6 +116,8 @@ async fn reopen_needs_the_successors_id() {
     for cluster in [&green, &blue] {
         finding(cluster, &environment, HealthCode::SplitBrain).await;
     }
+    // A reverse migration that had been waiting for the successor must not start.
+    at_blue.ok(&["send", "ledger", "transfer", TRANSFER]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
