@@ -10,6 +10,7 @@ use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
+use super::listing::CheckedListings;
 use super::settings::{Credentials, Settings};
 use crate::Error;
 use crate::location::{BucketAddress, Provider};
@@ -51,6 +52,7 @@ fn s3(address: &BucketAddress, settings: &Settings) -> object_store::Result<Clie
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(&address.name)
         .with_client_options(options(settings).with_no_system_certificates(needs_no_tls))
+        .with_http_connector(CheckedListings)
         .with_retry(retry())
         .with_virtual_hosted_style_request(is_virtual)
         // Not every S3-compatible server implements DeleteObjects.
@@ -75,6 +77,7 @@ fn google(address: &BucketAddress, settings: &Settings) -> object_store::Result<
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&address.name)
         .with_client_options(options(settings))
+        .with_http_connector(CheckedListings)
         .with_retry(retry())
         .with_disable_bulk_delete(true);
     if let Some(endpoint) = &settings.endpoint {
@@ -90,6 +93,7 @@ fn azure(address: &BucketAddress, settings: &Settings) -> object_store::Result<C
     let mut builder = MicrosoftAzureBuilder::new()
         .with_container_name(&address.name)
         .with_client_options(options(settings))
+        .with_http_connector(CheckedListings)
         .with_retry(retry());
     if let Some(account) = &settings.scope {
         builder = builder.with_account(account);

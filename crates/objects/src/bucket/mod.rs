@@ -2,6 +2,7 @@
 
 mod client;
 mod download;
+mod listing;
 mod request;
 mod retry;
 mod settings;
@@ -110,9 +111,12 @@ impl Bucket {
                     found.insert(key.to_owned(), object.size);
                 }
             }
-            options.page_token = page.page_token.filter(|token| !token.is_empty());
-            if options.page_token.is_none() {
+            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else {
                 return Ok(found);
+            };
+            if options.page_token.replace(token.clone()) == Some(token) {
+                let problem = "the listing does not advance: the server has repeated its continuation token";
+                return Err(ObjectError::Unavailable(problem.to_owned()));
             }
         }
     }
