@@ -17,6 +17,7 @@ mod page_reader;
 pub(crate) mod pause;
 pub mod restore;
 pub(crate) mod scrub;
+mod unreferenced;
 pub(crate) mod upload;
 
 pub use bucket::Bucket;

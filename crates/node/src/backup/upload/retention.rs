@@ -70,11 +70,12 @@ impl Uploader {
         };
         let window_start = self.window_start();
         collected.verified.retain(|_, until| self.watch.now() < *until);
-        let mut usable = self.bucket.snapshots(history).await?;
+        let listed = self.bucket.snapshots(history).await?;
+        let mut usable = listed.clone();
         let oldest = usable.first().copied();
         usable.retain(|snapshot| !unusable.contains(snapshot));
-        self.delete_abandoned(history, usable.last().map(|it| it.index).unwrap_or_default(), collected)
-            .await?;
+        let newest = usable.last().map(|it| it.index).unwrap_or_default();
+        self.delete_abandoned(history, newest, &listed, collected).await?;
         let Some(expiring) = base(&usable, window_start) else {
             return Ok(());
         };
@@ -91,24 +92,29 @@ impl Uploader {
                     return Ok(());
                 }
                 self.progress.update(history, |coverage| coverage.start_at(base));
-                self.delete_before(history, base.index).await?;
+                self.delete_before(history, base.index, &listed).await?;
             }
             (collected.expired, collected.base) = (current, Some(base));
         }
         let released = self.progress.lock().released.clone();
         for (earlier, last) in released {
-            let end = self.bucket.newest(earlier).await?;
-            if end.last_entry() <= last
-                && end.last_time() <= window_start
+            // An incomplete listing makes an epoch look older, so a second one must confirm the first.
+            if self.ends_by(earlier, last, window_start).await?
                 && self.is_intact(history, expiring, None, collected).await?
+                && self.ends_by(earlier, last, window_start).await?
             {
-                self.delete_before(earlier, Index(u64::MAX)).await?;
+                self.delete_before(earlier, Index(u64::MAX), &[]).await?;
                 self.bucket.delete_notes(earlier).await?;
                 self.progress.lock().released.remove(&earlier);
             }
         }
 
         Ok(())
+    }
+
+    async fn ends_by(&self, history: History, index: Index, time: TimeMs) -> Result<bool, Error> {
+        let end = self.bucket.newest(history).await?;
+        Ok(end.last_entry() <= index && end.last_time() <= time)
     }
 
     /// Reads the objects of `base`, except for the segments on which the snapshot `replaced` depends as well.
@@ -174,10 +180,16 @@ impl Uploader {
         Ok(older.first().copied())
     }
 
-    async fn delete_abandoned(&self, history: History, newest: Index, collected: &mut Collected) -> Result<(), Error> {
+    async fn delete_abandoned(
+        &self,
+        history: History,
+        newest: Index,
+        known: &[SnapshotName],
+        collected: &mut Collected,
+    ) -> Result<(), Error> {
         match collected.abandoning {
             Some((before, due_at)) if due_at <= self.watch.now() => {
-                self.delete_all(history, self.unreferenced(history, before).await?)
+                self.delete_all(history, self.bucket.unreferenced(history, before, known).await?)
                     .await?;
                 (collected.abandoning, collected.swept) = (None, before);
             }
@@ -190,39 +202,16 @@ impl Uploader {
         Ok(())
     }
 
-    /// Returns the objects of no complete snapshot. Those from the index `before` on may belong to a running upload.
-    async fn unreferenced(&self, history: History, before: Index) -> Result<Vec<String>, Error> {
-        let (files, mut segments) = (
-            self.bucket.snapshot_files(history).await?,
-            self.bucket.segments(history).await?,
-        );
-        let complete = self.bucket.snapshots(history).await?;
-        segments.retain(|segment, _| segment.index < before);
-        for snapshot in &complete {
-            match conclusive(self.objects_of(history, *snapshot).await)? {
-                Ok(needed) => segments.retain(|segment, _| !needed.contains(segment)),
-                // A restore can find the objects without the manifest.
-                Err(_) => segments.retain(|segment, _| segment.index > snapshot.index),
-            }
-        }
-        let files = files
-            .iter()
-            .filter(|file| file.index < before && !complete.contains(file));
-        Ok(files
-            .map(|it| it.key(history))
-            .chain(segments.keys().map(|it| it.key(history)))
-            .collect())
-    }
-
-    /// Deletes everything that only a restore to an entry before `base` would need.
-    async fn delete_before(&self, history: History, base: Index) -> Result<(), Error> {
+    /// Deletes everything that only a restore to an entry before `base` would need. `known` is an earlier listing of the snapshots.
+    async fn delete_before(&self, history: History, base: Index, known: &[SnapshotName]) -> Result<(), Error> {
         // Manifests are deleted first, so that an interruption never leaves one whose objects are missing.
         for snapshot in self.bucket.snapshots(history).await? {
             if snapshot.index < base {
                 self.bucket.delete(&snapshot.manifest_key(history)).await?;
             }
         }
-        let mut keys = self.unreferenced(history, base).await?;
+        let remaining = Vec::from_iter(known.iter().filter(|it| it.index >= base).copied());
+        let mut keys = self.bucket.unreferenced(history, base, &remaining).await?;
         let pages = self.bucket.pages(history, Index(0)).await?.into_iter();
         keys.extend(pages.filter(|it| it.last < base).map(|it| it.key(history)));
         self.delete_all(history, keys).await
