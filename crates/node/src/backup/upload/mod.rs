@@ -1,5 +1,6 @@
 //! The tasks that write a continuous backup. Serving never waits for them.
 
+mod check;
 mod coverage;
 mod hold_task;
 mod idle_task;

@@ -6,6 +6,7 @@ use machine::Index;
 use tracing::warn;
 
 use super::Uploader;
+use super::check::Check;
 use super::survey::Survey;
 use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
@@ -95,8 +96,13 @@ impl Uploader {
         if !self.holds(path.clone(), name, bytes).await? {
             return Ok(false);
         }
-        self.upload_file(&name.key(history), self.open(path).await?.0, bytes)
-            .await?;
+        self.upload_file(
+            &name.key(history),
+            self.open(path).await?.0,
+            bytes,
+            Check::digest(name.digest),
+        )
+        .await?;
         Ok(true)
     }
 

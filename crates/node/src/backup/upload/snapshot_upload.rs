@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use environment::File;
 use machine::Index;
+use parking_lot::Mutex;
 use store::snapshot::{Header, SegmentExtent};
 use store::streams;
 use tracing::info;
 
+use super::check::Check;
 use super::coverage::Coverage;
 use super::progress::Task;
 use super::reuse::Reusable;
@@ -105,7 +107,8 @@ impl Uploader {
         let last_segments = header.streams.values().filter_map(|it| it.segments.last());
         let mut unshared_bytes: u64 = last_segments.map(|it| it.bytes).sum();
         if let Some((file, bytes)) = rows {
-            self.upload_file(&name.key(history), file, bytes).await?;
+            self.upload_file(&name.key(history), file, bytes, Check::snapshot())
+                .await?;
             unshared_bytes += bytes;
         } else if let Some(files) = files {
             let list = files.list.encode_snapshot(&files.header);
@@ -221,8 +224,13 @@ impl Uploader {
                         std::io::Error::other("it does not match the snapshot; run `seachange verify` on this node");
                     return Err(StorageError::file(&path, error).into());
                 }
-                self.upload_file(&name.key(history), self.open(path.clone()).await?.0, bytes)
-                    .await?;
+                self.upload_file(
+                    &name.key(history),
+                    self.open(path.clone()).await?.0,
+                    bytes,
+                    Check::digest(name.digest),
+                )
+                .await?;
             }
             hold.release(&path);
             done_bytes += bytes;
@@ -343,10 +351,17 @@ impl Uploader {
         Ok(self.maintenance.work("backup open", open).await?)
     }
 
-    /// Uploads the first `bytes` bytes of a file.
-    pub(super) async fn upload_file(&self, key: &str, file: Arc<dyn File>, bytes: u64) -> Result<(), Error> {
+    /// Uploads the first `bytes` bytes of a file. The object appears only if they pass the check.
+    pub(super) async fn upload_file(
+        &self,
+        key: &str,
+        file: Arc<dyn File>,
+        bytes: u64,
+        check: Check,
+    ) -> Result<(), Error> {
+        let check = Arc::new(Mutex::new(check));
         let chunk_at = |at: u64| {
-            let (file, is_low) = (file.clone(), self.disk_space.is_low());
+            let (file, check, is_low) = (file.clone(), check.clone(), self.disk_space.is_low());
             let read = move || {
                 // The upload keeps trimmed segments from being deleted, and serving comes first.
                 if is_low {
@@ -357,6 +372,7 @@ impl Uploader {
                 if chunk.len() < wanted {
                     return Err(std::io::Error::from(ErrorKind::UnexpectedEof).into());
                 }
+                check.lock().update(&chunk, at + wanted as u64 == bytes)?;
                 Ok(chunk)
             };
             async move { Ok(self.maintenance.work("backup read", read).await?) }
