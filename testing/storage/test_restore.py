@@ -169,6 +169,20 @@ class Restore(BackupCase):
         self.assertIn(f"--to-index {last}", self.restore("--accept-lost-events", code=1))
         self.assertEqual(self.restore(f"--to-index={last}")["index"], last)
 
+    def test_missing_page_needs_a_target(self):
+        self.start()
+        self.create_topic()
+        for _ in range(4):
+            self.await_backup()
+            self.produce(1)
+        self.await_backup()
+        self.node.kill()
+        page = self.objects("log/*")[-2]
+        page.unlink()
+        last = int(page.name.split("-")[1]) - 1
+        self.assertIn(f"--to-index {last}", self.restore(code=1))
+        self.assertEqual(self.restore(f"--to-index={last}")["index"], last)
+
     def test_dry_run_writes_nothing(self):
         self.fill(*TIERED)
         before = set(self.workspace.directory.rglob("*"))
@@ -194,6 +208,7 @@ class Restore(BackupCase):
 
     def test_idle_time_is_restorable(self):
         self.start()
+        self.await_backup()
         self.create_topic()
         self.await_backup()
 
@@ -206,6 +221,10 @@ class Restore(BackupCase):
         last = self.restore("--dry-run")
         time = datetime.fromtimestamp(last["time_ms"] / 1000, UTC) + timedelta(milliseconds=2)
         self.assertEqual(self.restore(f"--to-time={time.isoformat()}")["index"], last["index"])
+        # Only the note proves that the last page has existed.
+        shutil.rmtree(self.new.data)
+        self.objects("log/*")[-1].unlink()
+        self.assertIn("--to-index", self.restore(code=1))
 
     def test_released_backup_and_hold_survive(self):
         buckets = f"--backup-url={self.backup_url}", f"--tiering-url={self.tier_url}"

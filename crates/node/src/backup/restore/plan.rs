@@ -60,6 +60,19 @@ impl Plan {
         })
     }
 
+    /// Returns the newest entry whose existence a page, a snapshot or a note of the plan's epoch proves.
+    ///
+    /// # Errors
+    /// The backup cannot be read.
+    pub async fn proven_end(&self, bucket: &Bucket, all: &[Inventory]) -> Result<Index, Error> {
+        let idle = bucket.note::<(Index, TimeMs)>(&Note::Idle.key(self.history)).await?;
+        let own = all.iter().filter(|it| it.history == self.history);
+        let snapshots = own.flat_map(|it| &it.snapshots).map(|snapshot| snapshot.index);
+        Ok(snapshots
+            .chain(idle.map(|(index, _)| index))
+            .fold(self.backup_end, Index::max))
+    }
+
     /// Returns the plan for the last entry, if the leader has recorded that this entry was still the last at `time`.
     async fn of_idle(
         bucket: &Bucket,

@@ -6,8 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use environment::Environment;
 use host::Registry;
 use machine::{ChangeId, Index, TimeMs};
-use node::backup::Error;
 use node::backup::restore::{Outcome, Plan, Request, Target, restore};
+use node::backup::{Bucket, Error, Inventory};
 use node::{RestoreError, RestoreOptions};
 use serde_json::json;
 
@@ -90,7 +90,12 @@ pub(super) async fn run(
             .or(Err(error)),
         found => found,
     };
-    let plan = plan.map_err(explain)?;
+    let (mut plan, mut epochs) = (plan.map_err(explain)?, epochs);
+    if target == Target::Latest {
+        reach_proven_end(&bucket, &mut plan, &mut epochs)
+            .await
+            .map_err(explain)?;
+    }
     let (cluster, epoch, last, base) = (
         plan.history.cluster.name(),
         plan.history.epoch,
@@ -113,10 +118,34 @@ pub(super) async fn run(
         let is_wrong_state = matches!(error, RestoreError::Backup(Error::Conflict(_)));
         arguments.failed(staging, !is_wrong_state, error)
     })?;
-    Ok(describe(outcome, &plan, target, options))
+    Ok(describe(outcome, &plan, options))
 }
 
-fn describe(outcome: Outcome, plan: &Plan, target: Target, options: RestoreOptions<'_>) -> Done {
+/// Extends the plan to the newest entry that is known to have existed, or fails.
+async fn reach_proven_end(bucket: &Bucket, plan: &mut Plan, epochs: &mut Vec<Inventory>) -> Result<(), Error> {
+    let proven = plan.proven_end(bucket, epochs).await?;
+    if plan.last >= proven {
+        return Ok(());
+    }
+    // The listing may have been incomplete or overtaken by an upload, and a snapshot without a manifest may be usable.
+    let listed = bucket
+        .with_unfinished(bucket.inventories(plan.history.cluster).await?)
+        .await?;
+    match Plan::find(bucket, &listed, Some(&plan.history.epoch.to_string()), Target::Latest).await {
+        Ok(found) if found.last >= proven => {
+            (*plan, *epochs) = (found, listed);
+            Ok(())
+        }
+        Ok(_) | Err(Error::Target(_)) => Err(Error::Incomplete(format!(
+            "the cluster had reached entry {proven}, but log pages are missing, so the restorable range ends at entry {last}: \
+             put the pages back, or pass --to-index {last} to give up the later entries",
+            last = plan.last
+        ))),
+        Err(error) => Err(error),
+    }
+}
+
+fn describe(outcome: Outcome, plan: &Plan, options: RestoreOptions<'_>) -> Done {
     let mut warnings = security::warnings(&outcome.catalog, options);
     let undone = outcome.undone_revocations.iter();
     warnings.extend(undone.map(|revocation| format!("this revocation is undone, so repeat it: {revocation}")));
@@ -125,11 +154,6 @@ fn describe(outcome: Outcome, plan: &Plan, target: Target, options: RestoreOptio
         let names = Vec::from_iter(admission.names.iter().map(String::as_str)).join(", ");
         format!("these names are admitted, even if their members were removed after the restored entry: {names}")
     }));
-    let gap = (target == Target::Latest && plan.backup_end > plan.last).then(|| {
-        let (first, last) = (plan.last.next(), plan.backup_end);
-        format!("the backup has a gap after the restored entry, so entries {first} to {last} cannot be restored")
-    });
-
     let details = json!({
         "time_ms": outcome.time.0,
         "paused": true,
@@ -145,7 +169,7 @@ fn describe(outcome: Outcome, plan: &Plan, target: Target, options: RestoreOptio
         output::date(outcome.time.0),
         output::grouped(outcome.digests.0)
     );
-    warnings.extend(gap.into_iter().chain(replay_warnings(&outcome)));
+    warnings.extend(replay_warnings(&outcome));
     Done {
         restored: outcome.restored,
         old: (*outcome.catalog).clone(),
