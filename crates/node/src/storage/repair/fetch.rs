@@ -193,10 +193,8 @@ impl Source {
                 .await?;
             file.sync_data().map_err(text)?;
             if !streams::holds(disk, &path, &segment)? {
-                return Err(RepairError::Peer(format!(
-                    "{} sent a segment that does not match the snapshot",
-                    self.address
-                )));
+                let name = path.strip_prefix(&incoming).unwrap_or(&path);
+                return Err(self.report_damage(&name.to_string_lossy()).await);
             }
         }
         Ok(header)
@@ -220,10 +218,12 @@ impl Source {
 
     /// Asks the other node to verify its data, because it would otherwise send the same damaged file again.
     pub(super) async fn report_damage(&mut self, name: &str) -> RepairError {
-        // A node that finds damage restarts instead of responding.
-        self.call(Kind::SnapshotDamaged, Vec::new(), SNAPSHOT_CREATE_TIMEOUT)
-            .await
-            .ok();
+        if self.sends_files {
+            // A node that finds damage restarts instead of responding.
+            self.call(Kind::SnapshotDamaged, Vec::new(), SNAPSHOT_CREATE_TIMEOUT)
+                .await
+                .ok();
+        }
         self.failure(format!("the file {name:?} of its snapshot does not match its checksum"))
     }
 
