@@ -148,7 +148,9 @@ fn remedy(code: HealthCode) -> &'static str {
         C::TieringFailing | C::TieringDamaged => "see the section on failures in docs/guides/tiered-storage.md",
         C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
-        C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
+        C::TaskFailing => {
+            "check the node's log and disk, and report any panic; if the node is the leader, transfer the leadership"
+        }
         C::RowsUnreadable => UNREADABLE_REMEDY,
         C::ApplierBusy => "make the command cheaper, send fewer of them, or revert the version that made it slow",
         C::TimersHeld => "review them, and run `seachange app timers resume-held` or `cancel-held`",

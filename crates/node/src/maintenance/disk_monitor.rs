@@ -62,6 +62,10 @@ pub async fn run(
             }
             Err(error) => return maintenance.lifecycle().state_failed(&error),
         }
+        let compactions = maintenance.backend().map(|backend| backend.running_compactions());
+        maintenance
+            .jobs()
+            .observe_compactions(&compactions.unwrap_or_default(), watch.now());
         maintenance.look_for_copied_files();
         if let Err(error) = maintenance.snapshot_store().release_unused() {
             warn!(%error, "cannot delete the files of an old snapshot");

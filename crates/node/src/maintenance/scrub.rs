@@ -8,6 +8,7 @@ use tracing::{info, warn};
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::storage::applier_message::Depth;
+use crate::storage::jobs::Job;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::snapshots::StorageProblem;
 
@@ -47,7 +48,8 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
         let scanned = watch.now();
         // Reread the interval each time, because the setting may change.
         while watch.now() - scanned < scan_interval(&watch.catalog(), configured_interval) {
-            if is_awaited() && watch.now() - scanned >= retry_after {
+            let is_retry_due = maintenance.jobs().is_retry_due(Job::Scrub, watch.now());
+            if is_retry_due || (is_awaited() && watch.now() - scanned >= retry_after) {
                 break;
             }
             if !watch.pause(MAINTENANCE_INTERVAL).await {

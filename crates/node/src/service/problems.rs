@@ -52,6 +52,11 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
             catalog.node_name(handle.node)
         )));
     }
+    problems.extend(
+        of_jobs(handle, summary)
+            .into_iter()
+            .map(|message| ProblemKind::TaskFailing.with(message)),
+    );
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
         problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);
@@ -60,6 +65,27 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         problems.push(fault);
     }
     problems
+}
+
+/// Describes the scrubs, snapshots and compactions that hang or keep failing, unless another problem is the cause.
+fn of_jobs(handle: &Handle, summary: &AppliedSummary) -> Vec<String> {
+    if summary.parked.is_some() {
+        return Vec::new();
+    }
+    let (maintenance, now) = (&handle.maintenance, handle.metrics.clock.now());
+    let name = summary.catalog.node_name(handle.node);
+    let bytes = || {
+        let state = maintenance.usage().map_or(0, |usage| usage.stored_bytes);
+        let spans = handle.streams.spans();
+        let streams: u64 = spans.values().flat_map(|span| &span.segments).map(|it| it.bytes).sum();
+        let log = handle.log.bytes_between(handle.log.first(), summary.applied);
+        state + maintenance.snapshot_store().created_bytes() + streams + log
+    };
+    let mut messages = maintenance.jobs().hanging(&name, now, bytes);
+    if !handle.disk_space.is_low() && handle.disk_space.blocked_work().is_none() {
+        messages.extend(maintenance.jobs().failing(&name, now));
+    }
+    messages
 }
 
 fn in_state(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<Problem> {

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use super::applier_message::{ApplierMessage, Depth, RowsAsOf};
 use super::error::StorageError;
 use super::history::{self, TermHistory};
+use super::jobs::{Job, Jobs};
 use super::repair::{INCOMING, RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, FileRequest, SnapshotStore, StorageProblem};
@@ -84,6 +85,7 @@ struct Shared {
     /// The number of running requests for a snapshot or a chunk, and the time at which the last one ended.
     downloads: Mutex<(usize, Option<Instant>)>,
     counts: MaintenanceCounts,
+    jobs: Jobs,
 }
 
 /// Counters of maintenance work since the node started.
@@ -167,6 +169,7 @@ impl Maintenance {
             providing: Default::default(),
             downloads: Mutex::default(),
             counts: MaintenanceCounts::default(),
+            jobs: Jobs::default(),
         }))
     }
 
@@ -258,6 +261,19 @@ impl Maintenance {
         &self.0.counts
     }
 
+    pub(crate) fn jobs(&self) -> &Jobs {
+        &self.0.jobs
+    }
+
+    /// Runs a job, and records its health.
+    async fn tracked<T, E: ToString>(&self, job: Job, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+        let (jobs, clock) = (&self.0.jobs, &self.0.environment.clock);
+        let _running = jobs.start(job, clock.now());
+        let result = work.await;
+        jobs.record(job, result.as_ref().err().map(E::to_string), clock.now());
+        result
+    }
+
     /// Returns this node's lifecycle state.
     pub fn lifecycle(&self) -> &Lifecycle {
         &self.0.lifecycle
@@ -295,6 +311,10 @@ impl Maintenance {
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
     pub async fn create(&self) -> Result<Arc<Header>, StorageError> {
+        self.tracked(Job::Snapshot, self.create_untracked()).await
+    }
+
+    async fn create_untracked(&self) -> Result<Arc<Header>, StorageError> {
         // Update retention first, because the new snapshot causes older ones to be deleted.
         self.update_replay_retention().await;
         let created = self.ask_applier(ApplierMessage::Snapshot).await?;
@@ -393,7 +413,7 @@ impl Maintenance {
     }
 
     pub(crate) async fn scan_to(&self, depth: Depth) -> Result<Scanned, StorageProblem> {
-        let scanned = self.scan_all(depth).await;
+        let scanned = self.tracked(Job::Scrub, self.scan_all(depth)).await;
         match &scanned {
             Ok(_) => self.0.counts.scans.increment(),
             Err(_) => self.0.counts.scans_failed.increment(),

@@ -114,6 +114,11 @@ pub trait Backend: Send + Sync {
     /// Returns [`Error::Damaged`] with the name of a file that has changed.
     fn check_files(&self) -> Result<(), Error>;
 
+    /// Returns a number for each running compaction. No later compaction has the same one.
+    fn running_compactions(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// Cancels compactions or lets them run at full speed, because closing the backend waits for them.
     fn prepare_to_close(&self) {}
 

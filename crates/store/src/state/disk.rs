@@ -165,6 +165,10 @@ impl Backend for DiskBackend {
         self.engine().check_files()
     }
 
+    fn running_compactions(&self) -> Vec<u64> {
+        self.engine().running_compactions()
+    }
+
     fn set_low_on_space(&self, is_low: bool) {
         self.engine().set_low_on_space(is_low);
     }

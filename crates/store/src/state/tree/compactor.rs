@@ -148,6 +148,8 @@ impl Compactor {
         if self.pause > 0 || control.is_closing() {
             return Ok(false);
         }
+        let number = self.shared.compactions.fetch_add(1, Ordering::Relaxed) + 1;
+        self.shared.running[self.stage].store(number, Ordering::Relaxed);
         let is_complete = self.shared.change(|| {
             // Readers have pinned their files, so the output needs only the newest entry of each key.
             let result = match step {
@@ -168,6 +170,7 @@ impl Compactor {
             })
         })?;
         self.shared.release_retired();
+        self.shared.running[self.stage].store(0, Ordering::Relaxed);
         (self.scans, self.seeks) = (self.shared.scans.load(Ordering::Relaxed), 0);
         self.backoff = if is_complete {
             0

@@ -65,6 +65,9 @@ struct Shared {
     scans: AtomicU64,
     /// The locks of the compaction stages. See [`policy`].
     stages: [Mutex<()>; policy::STAGES],
+    /// The number of compactions that have begun, and the number of each stage's running one, or 0.
+    compactions: AtomicU64,
+    running: [AtomicU64; policy::STAGES],
     /// The first failure of a write or a compaction, and whether it is damage. Its effect on disk is unknown, so nothing may follow it.
     failure: Mutex<Option<(bool, String)>>,
     changed: Condvar,
@@ -106,6 +109,8 @@ impl TreeBackend {
             writes: AtomicU64::new(0),
             scans: AtomicU64::new(0),
             stages: Default::default(),
+            compactions: AtomicU64::new(0),
+            running: Default::default(),
             failure: Mutex::default(),
             changed: Condvar::new(),
             reclaim: Mutex::default(),
@@ -333,6 +338,11 @@ impl Backend for TreeBackend {
             }
         }
         Ok(())
+    }
+
+    fn running_compactions(&self) -> Vec<u64> {
+        let numbers = self.shared.running.iter().map(|number| number.load(Ordering::Relaxed));
+        numbers.filter(|number| *number > 0).collect()
     }
 
     fn set_low_on_space(&self, is_low: bool) {

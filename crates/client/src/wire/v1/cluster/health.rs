@@ -174,7 +174,7 @@ pub enum HealthCode {
     /// A voter will be replaced or removed automatically.
     MembershipPending,
     // `serde(other)` must be last, so explicit numbers preserve the released discriminant of `Unrecognised`.
-    /// A background task of a node has recently panicked, and is restarted with a back-off.
+    /// A background task of a node has recently panicked, or a scrub, snapshot or compaction hangs or keeps failing.
     TaskFailing = 52,
     /// A background conversion has found rows that cannot be converted to the active shape.
     RowsUnreadable = 53,
