@@ -1,5 +1,5 @@
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 /// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -8,6 +8,30 @@ pub struct Entry {
     pub path: PathBuf,
     /// Whether the entry is a directory.
     pub is_dir: bool,
+}
+
+/// The cause of an error of the kind `InvalidData`: the device cannot read the data at or shortly after this byte.
+#[derive(Debug)]
+pub(crate) struct Unreadable(pub u64);
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "a block at or after byte {} is unreadable (EIO)", self.0)
+    }
+}
+
+impl std::error::Error for Unreadable {}
+
+/// Returns whether a read of a file from [`Disk::open_uncached`] has found a lost block.
+#[must_use]
+pub fn is_unreadable(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Unreadable>())
+}
+
+/// Returns whether an error is `EIO`. That alone does not distinguish a lost block from an outage of the device.
+#[must_use]
+pub fn is_device_error(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
 /// An open file. All methods block. Offsets are in bytes from the start of the file.
@@ -48,6 +72,11 @@ pub trait FileLock: Send + Sync {}
 pub trait Disk: Send + Sync {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>>;
+    /// Opens an existing file for reads from the device, which bypass the page cache. A block that repeatedly fails while the
+    /// device responds gives an error for which [`is_unreadable`] holds.
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.open(path)
+    }
     /// Creates a file for reading and writing, and fails if it exists. The creation is durable after [`Disk::sync_dir`]
     /// on its directory.
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>>;

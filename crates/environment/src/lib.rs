@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 pub use clock::{Clock, Instant, TimedOut, timeout};
 pub use current::{enter, with_current};
-pub use disk::{Disk, Entry, File, FileLock};
+pub use disk::{Disk, Entry, File, FileLock, is_device_error, is_unreadable};
 pub use host_limit::{HostLimit, HostPermit};
 pub use host_name::matches_host;
 #[doc(hidden)]

@@ -3,6 +3,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use super::uncached::UncachedFile;
 use crate::{Disk, Entry, File, FileLock};
 
 /// Permissions of a new file. Data directories, backups and recordings contain users' documents, so they are private.
@@ -87,6 +88,10 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         Ok(Box::new(RealFile(file)))
+    }
+
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(UncachedFile::open(path)?))
     }
 
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>> {

@@ -8,6 +8,7 @@ mod network;
 mod reserved_port;
 mod system;
 mod threads;
+mod uncached;
 
 use std::fs::File;
 use std::io::Read;

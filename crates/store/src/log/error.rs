@@ -84,6 +84,11 @@ impl Error {
 
     pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
-        move |source| Error::Disk { path, source }
+        move |source| {
+            if environment::is_unreadable(&source) {
+                return format::LOG_SEGMENT.unreadable(&path, source.to_string()).into();
+            }
+            Error::Disk { path, source }
+        }
     }
 }

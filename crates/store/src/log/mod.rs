@@ -342,7 +342,20 @@ impl Log {
         self.check_files()?;
         let segments = self.shared.memory.lock().segments();
         for (path, file, salt, end) in segments {
-            let bytes = file.read_vec_at(end as usize, 0).map_err(Error::disk(&path))?;
+            let opened = self.shared.disk.open_uncached(&path);
+            // A purge or a truncation may have deleted the segment meanwhile.
+            if !self
+                .shared
+                .memory
+                .lock()
+                .segments()
+                .iter()
+                .any(|it| Arc::ptr_eq(&it.1, &file))
+            {
+                continue;
+            }
+            let read = opened.and_then(|file| file.read_vec_at(end as usize, 0));
+            let bytes = read.map_err(Error::disk(&path))?;
             if let Some(sequence) = segment::sequence_of(&path) {
                 segment::Header::decode(&bytes, &path, self.shared.identity, sequence)?;
             }

@@ -151,7 +151,7 @@ impl Snapshots {
     /// # Errors
     /// See [`Error`].
     pub fn check(&self, index: Index) -> Result<(), Error> {
-        Reader::open(&*self.disk, &self.path(index))?
+        Reader::open_uncached(&*self.disk, &self.path(index))?
             .rows(|_, _, _| Ok::<(), Error>(()))
             .map(drop)
     }

@@ -44,6 +44,7 @@ impl Error {
         move |source| match source.kind() {
             // The path has the wrong file type, which is corruption rather than a disk failure.
             io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => Error::damaged(&path, 0, source.to_string()),
+            _ if environment::is_unreadable(&source) => Error::damaged(&path, 0, source.to_string()),
             _ => Error::Disk { path, source },
         }
     }

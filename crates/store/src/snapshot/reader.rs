@@ -27,7 +27,18 @@ impl Reader {
     /// # Errors
     /// See [`Error`].
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<Reader, Error> {
-        let file = disk.open(path).map_err(Error::disk(path))?;
+        Reader::of(disk.open(path).map_err(Error::disk(path))?, path)
+    }
+
+    /// Like [`Reader::open`], but reads from the device.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn open_uncached(disk: &dyn Disk, path: &Path) -> Result<Reader, Error> {
+        Reader::of(disk.open_uncached(path).map_err(Error::disk(path))?, path)
+    }
+
+    fn of(file: Box<dyn File>, path: &Path) -> Result<Reader, Error> {
         let mut prefix = [0; Format::PREFIX_BYTES];
         let read = file.read_at(&mut prefix, 0).map_err(Error::disk(path))?;
         let has_files = prefix[..read] != SNAPSHOT.prefix();

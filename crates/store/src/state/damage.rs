@@ -6,9 +6,10 @@ use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
+use environment::is_device_error;
 use lsm_tree::Error as LsmError;
 
-use super::Error;
+use super::{Error, files};
 
 /// Calls into lsm-tree and classifies its error or panic. `call` must not run the caller's code.
 pub(super) fn guarded<T>(directory: &Path, call: impl FnOnce() -> lsm_tree::Result<T>) -> Result<T, Error> {
@@ -30,14 +31,23 @@ fn describe(error: &LsmError) -> String {
 
 /// Adds the file's name to an error that counts as damage.
 pub(super) fn in_file(path: &Path, error: LsmError) -> LsmError {
-    if is_tree_damage(&error) {
+    if matches!(&error, LsmError::Io(error) if is_device_error(error))
+        && let Some(lost) = files::lost_block(path)
+    {
+        lost.into()
+    } else if is_tree_damage(&error) {
         corrupt(format!("{}: {}", path.display(), describe(&error))).into()
     } else {
         error
     }
 }
 
+/// Classifies an I/O error. The engine does not say which file or operation has returned `EIO`, so all files are then read.
 pub(super) fn of_io(directory: &Path, error: &io::Error) -> Error {
+    let lost = is_device_error(error)
+        .then(|| files::lost_block_in(directory))
+        .flatten();
+    let error = lost.as_ref().unwrap_or(error);
     classified(directory, is_damage(error.kind()), error.to_string())
 }
 

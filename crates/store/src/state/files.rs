@@ -20,6 +20,8 @@ pub const DIRECTORIES: [&str; 2] = [TABLES_FOLDER, BLOBS_FOLDER];
 pub(super) const UNSEPARATED: &str = "unseparated";
 /// The size of one read. It fits in the processor's cache.
 const READ_BYTES: usize = 256 << 10;
+/// The size of one read from the device, which has no readahead.
+const UNCACHED_READ_BYTES: usize = 1 << 20;
 
 /// One file of a tree. Names recur on other nodes and after a restart, so only the size and the hash identify its contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,10 +68,10 @@ impl StateFile {
         }
     }
 
-    /// Reads the file at `path`, and compares it with the size and the hash.
+    /// Reads the file at `path` from the device, and compares it with the size and the hash.
     ///
     /// # Errors
-    /// Returns `InvalidData` for a mismatch, or any I/O error. The message includes the path.
+    /// Returns `InvalidData` for a mismatch or a lost block, or any I/O error. The message includes the path.
     pub fn verify(&self, path: &Path) -> io::Result<()> {
         if hash(path).map_err(at(path))? == self.contents() {
             return Ok(());
@@ -82,19 +84,26 @@ pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Returns the size and the hash of a file.
+/// Reads a file from the device, and returns its size and its hash.
 pub(super) fn hash(path: &Path) -> io::Result<(u64, u128)> {
-    let (mut file, mut hasher) = (File::open(path)?, Xxh3Default::new());
-    let (mut buffer, mut bytes) = (vec![0; READ_BYTES], 0);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok((bytes, hasher.digest128())),
-            read => {
-                hasher.update(&buffer[..read]);
-                bytes += read as u64;
-            }
-        }
+    let (file, mut hasher) = (environment::Disk::open_uncached(&RealDisk, path)?, Xxh3Default::new());
+    let (mut buffer, mut bytes) = (vec![0; UNCACHED_READ_BYTES], 0);
+    while let read @ 1.. = file.read_at(&mut buffer, bytes)? {
+        hasher.update(&buffer[..read]);
+        bytes += read as u64;
     }
+    Ok((bytes, hasher.digest128()))
+}
+
+/// Returns an error that counts as damage if a file has a lost block.
+pub(super) fn lost_block(path: &Path) -> Option<io::Error> {
+    hash(path).err().filter(environment::is_unreadable).map(at(path))
+}
+
+/// Like [`lost_block`], for all files of a tree.
+pub(super) fn lost_block_in(directory: &Path) -> Option<io::Error> {
+    let listings = DIRECTORIES.iter().flat_map(|name| fs::read_dir(directory.join(name)));
+    listings.flatten().flatten().find_map(|entry| lost_block(&entry.path()))
 }
 
 /// Durably creates the directory of a tree from `files`, in place of any existing one. Linked files must already be synced.

@@ -77,6 +77,7 @@ impl Error {
         move |source| match source.kind() {
             // A directory in place of a file, or the reverse, counts as corruption.
             io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => Error::damaged(&path, 0, source.to_string()),
+            _ if environment::is_unreadable(&source) => Error::damaged(&path, 0, source.to_string()),
             _ => Error::Disk { path, source },
         }
     }

@@ -1,10 +1,11 @@
 //! Lists stream segments for a snapshot, and moves segments into place when a snapshot is installed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use environment::Disk;
+use environment::{Disk, File};
 use machine::Offset;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -78,7 +79,7 @@ impl Listing {
                 let digest = match known.0.get(path) {
                     Some((of, digest)) if *of == bytes => *digest,
                     Some(_) | None => {
-                        let digest = digest_of(disk, path, bytes)?
+                        let digest = digest_of(disk.open(path), path, bytes)?
                             .ok_or_else(|| Error::damaged(path, bytes, "the file has been truncated"))?;
                         check_segment(disk, base, end, path, bytes)?;
                         digest
@@ -118,7 +119,7 @@ impl Listed {
     }
 }
 
-/// Rereads a segment and verifies every batch.
+/// Rereads a segment from the device, and verifies every batch.
 pub(super) fn check_segment(
     disk: &dyn Disk,
     base: Offset,
@@ -126,7 +127,8 @@ pub(super) fn check_segment(
     path: &Path,
     bytes: u64,
 ) -> Result<Segment, Error> {
-    let (found, reached) = segment::scan(disk, path, base, end)?;
+    let file = disk.open_uncached(path).map_err(Error::disk(path))?;
+    let (found, reached) = segment::scan(&*file, path, base, end)?;
     if reached != end || found.bytes != bytes {
         let detail = format!("the segment ends before event {reached}, but should continue to event {end}");
         return Err(Error::damaged(path, found.bytes, detail));
@@ -208,7 +210,10 @@ pub fn place(
             let path = path(&stream_dir, segment.base);
             if !unsynced.is_empty() && disk.exists(&path).map_err(Error::disk(&path))? {
                 let rewritten = disk.open(&path).and_then(|file| durable::rewrite(&*file, unsynced));
-                rewritten.map_err(Error::disk(&path))?;
+                // A file with a lost block is replaced below.
+                if !rewritten.as_ref().is_err_and(environment::is_device_error) || holds(disk, &path, segment)? {
+                    rewritten.map_err(Error::disk(&path))?;
+                }
             }
             place_one(disk, &stream_dir, segment, &segment_path(from, stream, segment.base))?;
         }
@@ -237,20 +242,20 @@ fn place_one(disk: &dyn Disk, stream_dir: &Path, segment: &SegmentExtent, from: 
 /// Returns whether the file starts with the contents of `segment`, by comparing digests.
 pub fn holds(disk: &dyn Disk, path: &Path, segment: &SegmentExtent) -> Result<bool, Error> {
     let found = match disk.exists(path).map_err(Error::disk(path)) {
-        Ok(true) => digest_of(disk, path, segment.bytes),
+        Ok(true) => digest_of(disk.open_uncached(path), path, segment.bytes),
         Ok(false) => Ok(None),
         Err(error) => Err(error),
     };
     match found {
-        // The path is not a regular file.
+        // The path is not a regular file, or has a lost block.
         Err(Error::Damaged { .. }) => Ok(false),
         found => Ok(found? == Some(segment.digest)),
     }
 }
 
 /// Returns the XXH3 hash of the first `bytes` bytes of a file, or `None` if the file is shorter.
-fn digest_of(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<Option<u128>, Error> {
-    let file = disk.open(path).map_err(Error::disk(path))?;
+fn digest_of(opened: io::Result<Box<dyn File>>, path: &Path, bytes: u64) -> Result<Option<u128>, Error> {
+    let file = opened.map_err(Error::disk(path))?;
     let mut hasher = Xxh3Default::new();
     let mut buffer = vec![0; STREAM_READ_BYTES];
     let mut at = 0;

@@ -66,7 +66,8 @@ pub(super) fn recover(
                 reached = *next;
                 continue;
             }
-            let (mut segment, next) = segment::scan(disk, &path, *base, end)?;
+            let file = disk.open(&path).map_err(Error::disk(&path))?;
+            let (mut segment, next) = segment::scan(&*file, &path, *base, end)?;
             reached = next;
             if bases.get(at + 1).is_some() {
                 check_no_trailing_data(disk, &segment)?;

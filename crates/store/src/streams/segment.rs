@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use environment::{Disk, File};
+use environment::File;
 use machine::{Offset, TimeMs};
 
 use super::batch::{self, Header};
@@ -70,11 +70,10 @@ pub(super) fn fits(options: &StreamOptions, position: u64, batch_bytes: usize) -
 
 /// Reads and verifies a segment up to offset `end`, exclusive. Returns the segment and the offset reached, which is
 /// less than `end` if the file ends earlier.
-pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> Result<(Segment, Offset), Error> {
-    let file = disk.open(path).map_err(Error::disk(path))?;
+pub(super) fn scan(file: &dyn File, path: &Path, base: Offset, end: Offset) -> Result<(Segment, Offset), Error> {
     let length = file.len().map_err(Error::disk(path))?;
     let mut window = Window {
-        file: &*file,
+        file,
         path,
         length,
         start: 0,

@@ -345,7 +345,7 @@ impl SnapshotStore {
         let Some(snapshot) = self.files(index) else {
             return self.0.snapshots.check(index);
         };
-        Reader::open(disk, &path)?;
+        Reader::open_uncached(disk, &path)?;
         let key = |file: &StateFile| (snapshot.list.is_copy, file.hash);
         snapshot.list.verify(&path, |file| {
             !verified.contains(&key(file)) || !disk.exists(&snapshot.path_of(file)).unwrap_or(false)

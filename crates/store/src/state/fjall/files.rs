@@ -7,7 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::state::Error;
-use crate::state::files::{DIRECTORIES, hash};
+use crate::state::damage::of_io;
+use crate::state::files::{DIRECTORIES, at, hash};
 
 /// The size and hash of each file when it was last read.
 #[derive(Default)]
@@ -28,6 +29,7 @@ impl KnownFiles {
                 Ok(read) => read,
                 // Compaction has deleted the file since it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) if environment::is_unreadable(&error) => return Err(of_io(directory, &at(&path)(error))),
                 Err(error) => return Err(store(&path, &error)),
             };
             // A file that has grown was still being written during the previous check.

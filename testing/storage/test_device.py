@@ -1,0 +1,48 @@
+"""Makes the reads of one block, or of a whole device, fail."""
+
+import os
+import unittest
+
+from model import Model
+from node import Node, Rejected, Workspace
+from test_kills import form_cluster
+
+
+class Device(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(Workspace())
+        self.node, self.model = Node(self.workspace, "a"), Model()
+        self.bad_file, self.bad_device = (self.workspace.directory / name for name in ("bad-file", "bad-device"))
+        self.variables = {
+            "LD_PRELOAD": self.workspace.compile("bad_block.c"),
+            "BAD_FILE": str(self.bad_file),
+            "BAD_DEVICE": str(self.bad_device),
+        }
+        form_cluster([self.node])
+        self.model.put_blobs(self.node, "large")
+        self.node.snapshot()
+
+    def start(self):
+        self.node.start(variables=self.variables)
+        self.node.await_scrub()
+
+    def findings(self):
+        return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
+
+    def test_lost_block_is_repaired(self):
+        self.start()
+        os.link(max(self.node.files("state/tree/*/*"), key=lambda path: path.stat().st_size), self.bad_file)
+        self.node.start(variables=self.variables)
+        self.node.until("the repair", lambda: self.bad_file.stat().st_nlink == 1)
+        self.model.check(self.node)
+        self.assertIn("unreadable (EIO)", self.node.log.read_text())
+
+    def test_outage_is_a_finding_and_not_damage(self):
+        self.start()
+        self.bad_device.touch()
+        for _ in range(3):
+            self.assertRaises(Rejected, self.node.request, "POST", "/v1/verify")
+        self.assertIn("task_failing", self.findings())
+        self.bad_device.unlink()
+        self.node.verify()
+        self.assertNotIn("task_failing", self.findings())
