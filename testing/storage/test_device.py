@@ -44,5 +44,6 @@ class Device(unittest.TestCase):
             self.assertRaises(Rejected, self.node.request, "POST", "/v1/verify")
         self.assertIn("task_failing", self.findings())
         self.bad_device.unlink()
-        self.node.verify()
+        self.node.call("POST", "/v1/verify")
+        self.assertNotRegex(self.node.log.read_text(), r"rebuild_started|unreadable \(EIO\)")
         self.assertNotIn("task_failing", self.findings())
