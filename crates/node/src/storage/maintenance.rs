@@ -443,7 +443,8 @@ impl Maintenance {
                     StorageProblem::Failed(error.to_string())
                 }
             };
-            self.create().await.map_err(failed)?;
+            // A failure counts for the scrub, which is repeated until it succeeds.
+            self.create_untracked().await.map_err(failed)?;
             self.check_snapshots(&mut scanned.repairs).await.map_err(failed)?;
             self.0.lacks_copied_files.store(false, Ordering::Relaxed);
             scanned.repairs.push(format!("replaced the newest snapshot: {error}"));
