@@ -77,6 +77,10 @@ pub trait Disk: Send + Sync {
     fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
         self.open(path)
     }
+    /// Returns whether [`Disk::open_uncached`] differs from [`Disk::open`].
+    fn can_bypass_cache(&self) -> bool {
+        false
+    }
     /// Creates a file for reading and writing, and fails if it exists. The creation is durable after [`Disk::sync_dir`]
     /// on its directory.
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>>;

@@ -94,6 +94,10 @@ impl Disk for RealDisk {
         Ok(Box::new(UncachedFile::open(path)?))
     }
 
+    fn can_bypass_cache(&self) -> bool {
+        true
+    }
+
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = OpenOptions::new()
             .read(true)

@@ -342,7 +342,8 @@ impl Log {
         self.check_files()?;
         let segments = self.shared.memory.lock().segments();
         for (path, file, salt, end) in segments {
-            let opened = self.shared.disk.open_uncached(&path);
+            let disk = &self.shared.disk;
+            let opened = disk.can_bypass_cache().then(|| disk.open_uncached(&path));
             // A purge or a truncation may have deleted the segment meanwhile.
             if !self
                 .shared
@@ -354,7 +355,8 @@ impl Log {
             {
                 continue;
             }
-            let read = opened.and_then(|file| file.read_vec_at(end as usize, 0));
+            let uncached = opened.transpose().map_err(Error::disk(&path))?;
+            let read = uncached.as_deref().unwrap_or(&*file).read_vec_at(end as usize, 0);
             let bytes = read.map_err(Error::disk(&path))?;
             if let Some(sequence) = segment::sequence_of(&path) {
                 segment::Header::decode(&bytes, &path, self.shared.identity, sequence)?;
