@@ -58,6 +58,9 @@ impl Staging {
         Staging::require_empty(data)?;
         staging.is_kept = false;
         staging.remove(&UNUSABLE_FILES);
+        // The lock file marks the directory as an interrupted restore, so it must be durable before any data.
+        disk.sync_dir(&staging.path)
+            .with_context(|| format!("cannot sync {}", staging.path.display()))?;
         // If the destination were inside the source, the copy would include itself and never finish.
         if super::survivor::is_data_directory(from) && data.canonicalize()?.starts_with(from.canonicalize()?) {
             return Err(refused(data, "is inside the directory to restore from").into());
