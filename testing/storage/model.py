@@ -10,6 +10,19 @@ from node import Node, Rejected
 COLLECTION = "/v1/collections/rows"
 
 
+def read_rows(node: Node, consistency: str) -> dict[str, str]:
+    rows, cursor = [], ""
+    while True:
+        page = node.call("GET", f"{COLLECTION}/documents?limit=1000&consistency={consistency}{cursor}")
+        rows += [(row["id"], row["document"]["v"]) for row in page["documents"]]
+        if not page["more"]:
+            break
+        cursor = f"&cursor={quote(page['next'])}"
+    found = dict(rows)
+    assert len(found) == len(rows), "a row was returned twice"
+    return found
+
+
 class Model:
     def __init__(self) -> None:
         self.rows: dict[str, str] = {}
@@ -53,15 +66,7 @@ class Model:
 
     def check(self, node: Node, consistency: str = "linearizable") -> None:
         """Compares every row. An unacknowledged request must have been applied completely or not at all."""
-        rows, cursor = [], ""
-        while True:
-            page = node.call("GET", f"{COLLECTION}/documents?limit=1000&consistency={consistency}{cursor}")
-            rows += [(row["id"], row["document"]["v"]) for row in page["documents"]]
-            if not page["more"]:
-                break
-            cursor = f"&cursor={quote(page['next'])}"
-        found = dict(rows)
-        assert len(found) == len(rows), "a row was returned twice"
+        found = read_rows(node, consistency)
         if found != self._with_pending():
             wrong = sorted(key for key in found | self.rows if found.get(key) != self.rows.get(key))
             assert not wrong, f"{len(wrong)} rows of node {node.name} differ from the model, such as {wrong[:10]}"
