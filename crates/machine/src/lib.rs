@@ -11,6 +11,7 @@ pub mod apps;
 pub mod calls;
 pub mod change;
 mod command;
+pub mod erasure;
 pub mod kafka;
 mod levels_1_to_3;
 pub mod limits;

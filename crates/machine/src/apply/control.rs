@@ -34,7 +34,8 @@ impl Machine {
             Body::ChangeStep(step) => self.apply_step(index, &step, world)?,
             Body::ProceedWithout(requested) => apps::go_on_without(self.catalog_mut(), index, time, requested),
             Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
-            Body::ChangeSetting(requested) => change(self.catalog_mut(), index, &requested),
+            Body::ChangeSetting(requested) => self.change_setting(index, &requested),
+            Body::AdvanceErasure(request) => self.advance_erasure(index, request, world.txn)?,
             Body::RegisterNode(node) => admission::register_uncertified(self.catalog_mut(), node),
             Body::JoinNode(request) => admission::join(self.catalog_mut(), request),
             Body::ChangeAdmission(request) => admission::change(self.catalog_mut(), index, request),
@@ -87,6 +88,15 @@ impl Machine {
             Body::ControlJournal(_) | Body::Replicate(_) => self.apply_between_clusters(index, body, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
+    }
+
+    fn change_setting(&mut self, index: Index, request: &ChangeSetting) -> Decision {
+        let erasure_ms = self.catalog.erasure_ms();
+        let decision = change(self.catalog_mut(), index, request);
+        if self.catalog.erasure_ms() != erasure_ms {
+            self.restart_erasure(index);
+        }
+        decision
     }
 
     fn change_voters(&mut self, index: Index, body: Body) -> Result<Decision, Stop> {

@@ -18,12 +18,13 @@ impl crate::Request {
     pub fn only_deletes_documents(&self) -> bool {
         type Object<T> = std::collections::BTreeMap<String, T>;
         let parse = || serde_json::from_slice::<Object<Vec<Object<&serde_json::value::RawValue>>>>(&self.payload);
-        (&*self.application, &*self.command) == (APPLICATION, "write")
-            && parse().is_ok_and(|it| {
-                it.values()
-                    .flatten()
-                    .all(|write| write.get("how").is_some_and(|how| how.get() == r#""delete""#))
-            })
+        (&*self.application, &*self.command) == (APPLICATION, crate::erasure::ERASE_COMMAND)
+            || (&*self.application, &*self.command) == (APPLICATION, "write")
+                && parse().is_ok_and(|it| {
+                    it.values()
+                        .flatten()
+                        .all(|write| write.get("how").is_some_and(|how| how.get() == r#""delete""#))
+                })
     }
 }
 

@@ -8,6 +8,7 @@ impl Machine {
     /// - The entry directly follows the last applied one.
     /// - No import command is running.
     /// - Tables are tracked only while a journal exists, because their digests would otherwise miss writes.
+    /// - A round of erasure is in the past, and covers no time after the latest mark.
     pub(super) fn debug_check_next(&self, index: Index) {
         debug_assert_eq!(
             index,
@@ -18,6 +19,14 @@ impl Machine {
         debug_assert!(
             self.tracking.tables.is_empty() || !self.catalog.journals.is_empty(),
             "tables are tracked only while a journal exists"
+        );
+        debug_assert!(
+            self.catalog.erasure.is_none_or(|erasure| {
+                erasure
+                    .round
+                    .is_none_or(|round| round.index < index && round.covers <= erasure.mark.time)
+            }),
+            "a round of erasure covers only the replies before a mark"
         );
     }
 

@@ -7,8 +7,10 @@ use crate::{Catalog, Contract, DOCUMENTS, DOCUMENTS_ABOUT, Feature, Manifest, Ta
 
 /// The table that stores the files of all collections.
 pub(crate) const CHUNKS_TABLE: &str = "pieces";
+/// The table that stores the earlier versions of all documents.
+pub(crate) const HISTORY_TABLE: &str = "history";
 /// Tables that hold data of all collections. No per-collection grant covers them.
-pub(crate) const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
+pub(crate) const SHARED_TABLES: [&str; 2] = [HISTORY_TABLE, CHUNKS_TABLE];
 /// The maximum number of collections in one description.
 const LISTED_MAX: usize = 32;
 

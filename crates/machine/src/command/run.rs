@@ -199,8 +199,12 @@ impl Machine {
         {
             return Ok(reported(Outcome::Failed(failure), world));
         }
+        let at = CommandPosition { index, position };
         let upcasts = match required_upcasts(&tables, request) {
             Ok(upcasts) => upcasts,
+            Err(_) if catalog.is_document_erasure(request.application, request.command) => {
+                return Ok(reported(self.erase_document(&tables, at, request, world)?, world));
+            }
             Err(failure) => return Ok(reported(Outcome::Failed(failure), world)),
         };
         self.usage.count(
@@ -209,7 +213,6 @@ impl Machine {
             request.version,
             self.position.time,
         );
-        let at = CommandPosition { index, position };
         let fuel_before = world.applications.fuel_charged();
         world.applications.begin_command();
         let outcome = reported(self.call(&tables, at, request, &upcasts, world, Keep::Effects)?, world);

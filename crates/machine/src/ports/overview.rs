@@ -146,6 +146,8 @@ pub enum ProblemKind {
     EvidenceMissing,
     /// A node has no disk space for its next snapshot.
     SnapshotTooLarge,
+    /// Deleted values may have been stored for longer than the erasure time.
+    ErasureOverdue,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

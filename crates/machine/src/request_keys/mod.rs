@@ -1,5 +1,6 @@
 //! Request keys, which clients send as `Idempotency-Key` to have a command applied once without a session.
 
+mod erasure;
 pub mod model;
 mod pause;
 mod purges;

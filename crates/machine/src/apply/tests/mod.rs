@@ -12,6 +12,7 @@ mod collection;
 mod contract;
 mod conversion;
 mod documents;
+mod erasure;
 mod events;
 mod expiry;
 mod failed_timers;

@@ -236,6 +236,10 @@ features! {
     Standbys 5 "there are no standbys, so the loss of all voters requires an offline recovery or a restore";
     /// The leader maintains a number of voters that are spread over the zones, and prefers some zones for the leader.
     Topology 5 "there is no desired topology, so a spare never replaces a dead voter, and any voter may lead";
+    /// A setting bounds how long deleted values stay on the nodes, and a document can be deleted with its history.
+    Erasure 5 "deleted values can stay in the nodes' files indefinitely, and one document's history cannot be deleted";
+    /// A stream starts a new segment once its active one is partly trimmed, or spans a tenth of the retention time.
+    SegmentRolls 5 "trimmed events stay on disk until their segment is full, or until the stream is empty";
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::{
     Request, RequestsBy, RunTimers, TrimStreams,
 };
 use crate::calls::model::entries as calls;
+use crate::erasure::model::AdvanceErasure;
 use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::migration::model::journal::ControlJournal;
@@ -262,6 +263,8 @@ kinds! {
     77 SetLeaderZones(body: SetLeaderZones) [MayUseReserve, Since(Feature::Topology)];
     /// Plans a membership change towards the desired topology. The voters that it demotes become spares.
     78 ReconcileMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Topology)];
+    /// Sets a mark for erasure, or erases a batch of the replies before it.
+    79 AdvanceErasure(body: AdvanceErasure) [MayUseReserve, Since(Feature::Erasure)];
 }
 
 impl Body {

@@ -408,6 +408,9 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             voters: [node].into(),
             ..PlanMembers::default()
         }),
+        Body::AdvanceErasure(crate::erasure::AdvanceErasure {
+            standbys_have: Index(7),
+        }),
     ]
 }
 

@@ -283,6 +283,7 @@ fields!(Catalog {
     background_checks: [Changes],
     scan_ends: [Changes],
     discards: [Changes],
+    erasure: [Settings],
 });
 
 fields!(ClusterCatalog {

@@ -79,6 +79,7 @@ impl Body {
             | Body::RaiseLevel(_)
             | Body::MarkDigest
             | Body::ResumeCommands
+            | Body::AdvanceErasure(_)
             | Body::ReportDigest(_)
             | Body::OpenWindow(_)
             | Body::Rehearsed(_)

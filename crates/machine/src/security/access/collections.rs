@@ -85,6 +85,9 @@ impl Catalog {
             "write" => check.writes(payload),
             "piece" => check.check_chunk(payload),
             "clear" => check.command(command, unique_text(payload, "collection").as_deref()),
+            _ if self.is_document_erasure(application, command) => {
+                check.command("clear", unique_text(payload, "collection").as_deref())
+            }
             _ => check.command(command, None),
         };
         let any_command = Action::with(Right::Send, DOCUMENTS);

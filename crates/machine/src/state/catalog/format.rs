@@ -133,6 +133,7 @@ const PARTS: &[Part] = &[
     field!(cluster.topology),
     field!(incarnations),
     contract_field!(propagates_keys),
+    field!(erasure),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -138,6 +138,8 @@ pub struct Catalog {
     pub scan_ends: Section<BTreeMap<(TableId, u64), bytes::Bytes>>,
     /// The values that upgrades with `finalize` discard, by application.
     pub discards: Section<BTreeMap<String, crate::remainders::Discards>>,
+    /// The schedule of erasure, while `erasure-seconds` is set.
+    pub erasure: Option<crate::erasure::model::Erasure>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

@@ -1,8 +1,9 @@
 //! The applications and collections to which the replies of sessions belong.
 
+use super::replies::CachedReply;
 use super::{Session, Sessions, reply_bytes};
 use crate::outcome::owner::Owner;
-use crate::{IdempotencyKey, Reply, Sequence, SessionId, TimeMs};
+use crate::{IdempotencyKey, Index, Outcome, Reply, Sequence, SessionId, TimeMs};
 
 /// The owners of a session's replies. Each applies from its sequence number up to the next one in the list.
 pub(crate) type ReplyOwners = Vec<(Sequence, Option<Owner>)>;
@@ -48,26 +49,44 @@ impl Sessions {
             .count() as u64
     }
 
-    /// Replaces the replies within `scope`, and marks those without an owner. Their sessions count as used, so that a
-    /// takeover copies them again.
+    /// Replaces the replies within `scope`, and marks those without an owner.
     pub(crate) fn replace_replies(&mut self, scope: &Owner, now: TimeMs, replace: &dyn Fn(&mut Reply)) {
+        self.update_replies(now, &|cached| {
+            if cached.owner.as_ref().is_some_and(|owner| owner.is_within(scope)) {
+                replace(&mut cached.reply);
+                cached.owner = Some(Owner::PURGED);
+            } else if Owner::is_unknown(cached.owner.as_ref()) {
+                Owner::record_purge(&mut cached.owner, scope);
+            } else {
+                return false;
+            }
+            true
+        });
+    }
+
+    /// Replaces the outcomes of the replies whose index `is_old`.
+    pub(crate) fn erase_replies(&mut self, is_old: &dyn Fn(Index) -> bool, outcome: &Outcome, now: TimeMs) {
+        self.update_replies(now, &|cached| {
+            let is_erased = is_old(cached.reply.index) && cached.owner != Some(Owner::PURGED);
+            if is_erased {
+                (cached.reply.outcome, cached.owner) = (outcome.clone(), Some(Owner::PURGED));
+            }
+            is_erased
+        });
+    }
+
+    /// Calls `update` for every reply. If it returns true, the session counts as used, so that a takeover copies it again.
+    fn update_replies(&mut self, now: TimeMs, update: &dyn Fn(&mut CachedReply) -> bool) {
         for (id, session) in &mut self.open {
             let (before, is_idle) = (session.bytes, super::is_idle(session, now));
             for cached in session.replies.iter_mut() {
-                if cached.owner.as_ref().is_some_and(|owner| owner.is_within(scope)) {
-                    session.bytes = session
-                        .bytes
-                        .saturating_sub(reply_bytes(&cached.reply, cached.has_request()));
-                    replace(&mut cached.reply);
-                    cached.owner = Some(Owner::PURGED);
-                    session.bytes += reply_bytes(&cached.reply, cached.has_request());
-                } else if Owner::is_unknown(cached.owner.as_ref()) {
-                    Owner::record_purge(&mut cached.owner, scope);
-                } else {
-                    continue;
+                let old_bytes = reply_bytes(&cached.reply, cached.has_request());
+                if update(cached) {
+                    session.bytes =
+                        session.bytes.saturating_sub(old_bytes) + reply_bytes(&cached.reply, cached.has_request());
+                    session.used = if is_idle { session.used } else { now };
+                    self.dirty.insert(*id);
                 }
-                session.used = if is_idle { session.used } else { now };
-                self.dirty.insert(*id);
             }
             self.bytes = self.bytes - before + session.bytes;
         }
