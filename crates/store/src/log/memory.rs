@@ -87,6 +87,8 @@ pub(super) struct Memory {
     waiting: VecDeque<PendingOperation>,
     /// The first I/O error. No operation is accepted after it.
     failure: Option<(io::ErrorKind, String)>,
+    /// Whether the next round must start a new segment.
+    pub is_sealed: bool,
 }
 
 impl Memory {

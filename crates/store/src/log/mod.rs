@@ -21,6 +21,7 @@ mod page;
 mod positions;
 mod record;
 mod recover;
+mod sealed;
 mod segment;
 mod slots;
 mod vote;
@@ -41,6 +42,7 @@ pub use metrics::LogMetrics;
 pub use offline::{Salvaged, lost_end, lost_vote, salvage, saved_commit, set_aside};
 pub use page::{PageDamaged, read_page, write_page};
 pub use record::Record;
+pub use sealed::Sealed;
 pub use vote::Vote;
 
 use crate::{format, limits};

@@ -215,10 +215,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Switches to the next segment if the round does not fit in the current one. In that case, the buffer contains the
+    /// Switches to the next segment if the current one is sealed, or if the round does not fit. The buffer then contains the
     /// new segment's header.
     async fn rotate_if_full(&mut self, first: Option<Index>, bytes: usize) -> io::Result<Option<Segment>> {
+        let is_sealed = std::mem::take(&mut self.memory.lock().is_sealed);
         if let Some(current) = &self.current
+            && !is_sealed
             && current.fits(bytes, self.segment_bytes)
         {
             return Ok(None);

@@ -13,6 +13,16 @@ pub type Walk<'a> = dyn FnMut(u64, Option<(&[u8], &Row)>) -> bool + 'a;
 /// A row to write, or a key to delete.
 pub type Write = (TableId, Bytes, Option<Row>);
 
+/// The progress of the last [`Backend::begin_erasure`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErasureProgress {
+    /// The files are being rewritten, or are waiting for disk space.
+    Rewriting,
+    /// A view retains the old files.
+    InUse,
+    Done,
+}
+
 /// The durable storage of checkpointed rows. The simulator substitutes its own implementation. All calls block.
 pub trait Backend: Send + Sync {
     /// Returns the row under `key`.
@@ -117,6 +127,19 @@ pub trait Backend: Send + Sync {
     /// Returns a number for each running compaction. No later compaction has the same one.
     fn running_compactions(&self) -> Vec<u64> {
         Vec::new()
+    }
+
+    /// Starts to remove the rows that earlier writes have deleted or replaced from all files. A restart abandons that work.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn begin_erasure(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns the progress of that work. Blocks.
+    fn erasure_progress(&self) -> ErasureProgress {
+        ErasureProgress::Done
     }
 
     /// Cancels compactions or lets them run at full speed, because closing the backend waits for them.

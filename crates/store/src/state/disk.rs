@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use super::damage::of_io;
 use super::files::{self, Origin, StateFile};
 use super::tree::TreeBackend;
-use super::{Backend, Error, FjallBackend, Footprint, Size, Usage, View, Walk, Write};
+use super::{Backend, ErasureProgress, Error, FjallBackend, Footprint, Size, Usage, View, Walk, Write};
 use crate::durable;
 use crate::limits::{FJALL_CACHE_BYTES, FJALL_FILES_OPEN};
 
@@ -88,9 +88,20 @@ impl DiskBackend {
         }
     }
 
-    fn remove_fjall(&self) -> io::Result<()> {
+    fn other_entries(&self) -> io::Result<Vec<environment::Entry>> {
         let mut entries = RealDisk.list(&self.directory)?;
         entries.retain(|entry| entry.path.file_stem() != Some(TREE.as_ref()));
+        Ok(entries)
+    }
+
+    /// Returns whether rows from before the conversion may remain. Only an empty lock file can outlast their deletion.
+    fn has_fjall_files(&self) -> bool {
+        let is_lock = |entry: &environment::Entry| entry.path.ends_with(super::fjall::LOCK_FILE);
+        !self.other_entries().is_ok_and(|entries| entries.iter().all(is_lock))
+    }
+
+    fn remove_fjall(&self) -> io::Result<()> {
+        let entries = self.other_entries()?;
         if entries.is_empty() {
             return Ok(());
         }
@@ -167,6 +178,17 @@ impl Backend for DiskBackend {
 
     fn running_compactions(&self) -> Vec<u64> {
         self.engine().running_compactions()
+    }
+
+    fn begin_erasure(&self) -> Result<(), Error> {
+        self.engine().begin_erasure()
+    }
+
+    fn erasure_progress(&self) -> ErasureProgress {
+        match self.engine().erasure_progress() {
+            ErasureProgress::Done if self.has_fjall_files() => ErasureProgress::InUse,
+            progress => progress,
+        }
     }
 
     fn set_low_on_space(&self, is_low: bool) {

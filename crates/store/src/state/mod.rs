@@ -36,7 +36,7 @@ use machine::{Row, RowHash, RowSummary, StateError, StateRead, TableId};
 use parking_lot::{Mutex, RwLock};
 
 use self::fjall::FjallBackend;
-pub use backend::{Backend, View, Walk, Write};
+pub use backend::{Backend, ErasureProgress, View, Walk, Write};
 pub use cold_reads::ColdReads;
 pub(crate) use damage::is_damage;
 pub use deferred::Correction;

@@ -18,6 +18,7 @@ pub mod lost;
 mod pins;
 mod reader;
 mod recover;
+mod roll;
 mod segment;
 mod sync;
 pub mod tiering;
@@ -46,6 +47,7 @@ use crate::durable;
 use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
 use index::Index;
 use reader::{Extent, Shared, SharedStream};
+use roll::{Active, RollRules};
 use segment::{HEADER_BYTES, Segment};
 
 /// Storage options for streams. All replicas in a cluster must use the same options.
@@ -70,6 +72,7 @@ pub struct Streams {
     options: StreamOptions,
     /// The cluster setting that overrides the segment size in `options`.
     segment_bytes: Option<u64>,
+    roll_rules: RollRules,
     shared: Arc<Shared>,
     tails: BTreeMap<String, Tail>,
     /// The start offsets that have changed since the last flush.
@@ -107,6 +110,9 @@ struct Tail {
     next: Offset,
     /// Byte position in the current segment after the buffered data, or `None` if the stream has no segment.
     position: Option<u64>,
+    active: Active,
+    /// The start offset, including a trim that readers do not see yet.
+    start: Offset,
     pending: Vec<PendingWrite>,
     /// Whether the stream keeps its last segment open between writes. See [`STREAMS_OPEN_MAX`].
     stays_open: bool,
@@ -185,6 +191,7 @@ impl Streams {
             directory: directory.to_owned(),
             options,
             segment_bytes: None,
+            roll_rules: RollRules::default(),
             shared,
             tails: BTreeMap::new(),
             unpublished_starts: BTreeMap::new(),
@@ -208,10 +215,11 @@ impl Streams {
         Ok(streams)
     }
 
-    /// Adopts the segment size that the cluster has set. Call this after applying an entry and before appending its
+    /// Adopts the cluster's rules for the ends of segments. Call this after applying an entry and before appending its
     /// events, so that every replica starts a new segment at the same event.
     pub fn follow_settings(&mut self, machine: &Machine) {
         self.segment_bytes = machine.catalog().setting(Setting::StreamSegmentBytes);
+        self.roll_rules = RollRules::of(machine.catalog());
     }
 
     /// Returns a reader for these streams.
@@ -290,6 +298,9 @@ impl Streams {
         }
         if let Some(tail) = self.tails.get_mut(stream) {
             let segment_bytes = self.segment_bytes.unwrap_or(self.options.segment_bytes);
+            if self.roll_rules.closes(stream, tail.start, tail.active, header.time_max) {
+                tail.position = None;
+            }
             tail.append(&StreamOptions { segment_bytes }, header, bytes);
             self.touched.insert(stream.to_owned());
         }
@@ -337,6 +348,10 @@ impl Streams {
 
     fn add(&mut self, stream: &str, start: Offset, end: Offset, segments: Vec<Segment>) {
         let position = segments.last().map(|segment| segment.bytes);
+        let active = segments.last().map_or_else(Active::default, |segment| Active {
+            base: segment.base,
+            last: segment.last,
+        });
         let shared_stream = Arc::new(SharedStream {
             extent: RwLock::new(Extent {
                 start,
@@ -357,6 +372,8 @@ impl Streams {
             directory: self.directory.join(stream),
             next: end,
             position,
+            active,
+            start,
             pending: Vec::new(),
             stays_open: self.tails.len() < STREAMS_OPEN_MAX,
         };
@@ -396,6 +413,10 @@ impl Tail {
                 bytes,
             }),
         }
+        if position_if_fits.is_none() {
+            self.active = Active { base, last: time };
+        }
+        self.active.last = self.active.last.max(time);
         self.position = Some(position + batch_bytes);
         self.next = next;
     }

@@ -90,6 +90,9 @@ impl Streams {
                 None if start > Offset(0) => self.add(&stream, start, start, Vec::new()),
                 Some(_) | None => {}
             }
+            if let Some(tail) = self.tails.get_mut(&stream) {
+                tail.start = tail.start.max(start);
+            }
             self.unpublished_starts.insert(stream, start);
         }
     }

@@ -301,6 +301,24 @@ async fn purge_frees_segments_and_is_durable() {
 }
 
 #[tokio::test]
+async fn purge_deletes_the_sealed_segment() {
+    for later in [Vec::new(), records(4..=5, 1)] {
+        let disk = CrashDisk::default();
+        let log = open(&disk).log;
+        append(&log, records(1..=3, 1)).await.unwrap();
+        let sealed = log.seal();
+        append(&log, later.clone()).await.unwrap();
+        assert!(sealed.exists(&disk).unwrap());
+        purge(&log, sealed.last.0, 1).await.unwrap();
+        log.shutdown().await;
+        assert!(!sealed.exists(&disk).unwrap());
+        let log = open(&disk.crash(&mut Rng(9))).log;
+        assert_eq!((log.first(), all(&log)), (Index(4), later));
+        log.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn sizes_are_counted_in_whole_segments() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;

@@ -297,3 +297,43 @@ fn unsafe_file_names_are_rejected() {
         );
     }
 }
+
+fn has_file_with(directory: &Path, text: &[u8]) -> bool {
+    std::fs::read_dir(directory).unwrap().flatten().any(|entry| {
+        if entry.path().is_dir() {
+            return has_file_with(&entry.path(), text);
+        }
+        // A compaction may have deleted the file.
+        let bytes = std::fs::read(entry.path()).unwrap_or_default();
+        bytes.windows(text.len()).any(|window| window == text)
+    })
+}
+
+#[test]
+fn erasure_rewrites_tables_and_blob_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let backend = tree(directory.path());
+    backend.discard_unconverted().unwrap();
+    let document = |key: u32| match key {
+        0 => b"small-secret".to_vec(),
+        1 => b"large-secret".repeat(200),
+        _ => vec![7; 64 << 10],
+    };
+    let write = |key: u32| (TABLE, key.to_be_bytes().to_vec().into(), Some(row(1, document(key))));
+    let mut rows = Vec::from_iter((0..70).map(write));
+    rows.push((TABLE, "secret-key".into(), Some(row(1, vec![1]))));
+    backend.write(rows).unwrap();
+    let old_view = backend.view();
+    fill(&*backend, 0..2, Some(vec![1]));
+    backend.write(vec![(TABLE, "secret-key".into(), None)]).unwrap();
+    let expected = contents(&*backend.view());
+    assert!(has_file_with(&directory.path().join("tree/blobs"), b"large-secret"));
+
+    backend.begin_erasure().unwrap();
+    until(&backend, |_| backend.erasure_progress() == ErasureProgress::InUse);
+    assert!(has_file_with(directory.path(), b"small-secret"));
+    drop(old_view);
+    until(&backend, |_| backend.erasure_progress() == ErasureProgress::Done);
+    assert!(!has_file_with(directory.path(), b"secret"));
+    assert!(contents(&*backend.view()) == expected);
+}

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::policy::{self, BASE, Load, STAGES, Step};
 use super::relocation::Relocation;
-use super::{Shared, batch, hook};
+use super::{Shared, Version, batch, hook};
 use crate::state::damage::of_io;
 use crate::state::files::DIRECTORIES;
 use crate::state::{Error, Reclaim, Size, View, write_budget};
@@ -191,7 +191,7 @@ impl Compactor {
         Ok(is_complete)
     }
 
-    /// Merges all levels into the base, if that frees enough space.
+    /// Merges all levels into the base, if that frees enough space or an erasure needs it.
     fn reclaim(&mut self) -> Result<bool, Error> {
         let (shared, version) = (self.shared.clone(), self.shared.version());
         let load = match self.budget(false) {
@@ -206,12 +206,13 @@ impl Compactor {
             true => Reclaim::Running,
         };
         *shared.reclaim.lock() = reclaim;
-        if reclaim != Reclaim::Running {
+        // An erasure is not reported as a reclaim, for which the only voter would give up its second copy.
+        if reclaim != Reclaim::Running && !self.can_erase(&version) {
             return Ok(false);
         }
         let (before, upper_bytes) = (version.stored_bytes(), policy::table_bytes(&version, 0..=BASE - 1));
         drop(version);
-        if load != Load::Busy {
+        if load != Load::Busy && reclaim == Reclaim::Running {
             info!(stored_bytes = before, "compacting the state to free disk space");
         }
         if before > MERGE_ALL_BYTES_MAX && upper_bytes <= self.budget(false) && self.merge_by_stages(load)? {
@@ -219,6 +220,14 @@ impl Compactor {
         }
         let _earlier: Vec<_> = shared.stages[..self.stage].iter().map(|stage| stage.lock()).collect();
         self.merge_into_base(0, load)
+    }
+
+    /// Returns whether an erasure needs a merge into the base, and the disk has space for it and for one of its blob files.
+    fn can_erase(&self, version: &Version) -> bool {
+        self.shared.erasure_work(version).is_some_and(|files| {
+            let sizes = files.iter().filter_map(|id| Some(version.blobs.get(id)?.live_bytes()));
+            policy::output_bytes(version, Step::MergeAll) + sizes.min().unwrap_or(0) <= self.budget(true)
+        })
     }
 
     /// Merges the levels from `level` on, which contain all but the latest writes, and relocates the stale blob files that fit.
@@ -233,9 +242,10 @@ impl Compactor {
         // Relocation can continue later, so it uses the reserve only as far as it must.
         let spare = spare.min(self.budget(false).max(policy::RELOCATION_BYTES));
         let has_newer_runs = policy::table_bytes(&version, level..=BASE - 1) > 0;
-        let relocation = Relocation::plan(version, level, load, spare);
+        let erased = self.shared.erasure_work(&version).unwrap_or_default();
+        let relocation = Relocation::plan(version, level, load, &erased, spare);
         if relocation.is_none() && !has_newer_runs {
-            *self.shared.reclaim.lock() = Reclaim::Starved;
+            self.end_reclaim(Reclaim::Starved);
             self.pause = QUIET_TICKS;
             return Ok(false);
         }
@@ -246,6 +256,9 @@ impl Compactor {
             Step::Merge(level, BASE)
         });
         self.shared.control.swap_relocation(None);
+        if matches!(merged, Ok(true)) {
+            self.shared.record_base_merge()?;
+        }
         merged
     }
 

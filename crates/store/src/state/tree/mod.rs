@@ -6,6 +6,7 @@
 mod batch;
 mod blob;
 mod compactor;
+mod erasure;
 mod hook;
 mod manifest;
 mod policy;
@@ -33,7 +34,7 @@ pub(crate) use self::read::check_cancellation;
 pub(crate) use self::version::Version;
 use super::damage::{classified, guarded, of_io};
 use super::files::{Origin, UNSEPARATED};
-use super::{Backend, DiskOptions, Error, Footprint, Reclaim, Size, Usage, View, Walk, Write};
+use super::{Backend, DiskOptions, ErasureProgress, Error, Footprint, Reclaim, Size, Usage, View, Walk, Write};
 use crate::durable;
 use crate::limits::FJALL_SEPARATION_BYTES;
 
@@ -57,6 +58,8 @@ struct Shared {
     control: Arc<Control>,
     /// Earlier versions. Dropping one deletes files, which must not happen on a reader's thread. The lock also serializes publishing.
     retired: Mutex<Vec<Arc<Version>>>,
+    /// Shared by the threads that are deleting the files of earlier versions.
+    releasing: RwLock<()>,
     current: RwLock<Arc<Version>>,
     writing: Mutex<()>,
     /// The number of batches since the tree was opened.
@@ -72,6 +75,7 @@ struct Shared {
     failure: Mutex<Option<(bool, String)>>,
     changed: Condvar,
     reclaim: Mutex<Reclaim>,
+    erasure: Mutex<erasure::Erasure>,
 }
 
 impl TreeBackend {
@@ -104,6 +108,7 @@ impl TreeBackend {
             sequence,
             control,
             retired: Mutex::default(),
+            releasing: RwLock::default(),
             current: RwLock::new(Arc::new(version)),
             writing: Mutex::default(),
             writes: AtomicU64::new(0),
@@ -114,6 +119,7 @@ impl TreeBackend {
             failure: Mutex::default(),
             changed: Condvar::new(),
             reclaim: Mutex::default(),
+            erasure: Mutex::default(),
         });
         let mut backend = TreeBackend {
             shared,
@@ -239,6 +245,7 @@ impl Shared {
 
     /// Deletes the files that no reader needs any longer.
     fn release_retired(&self) {
+        let _releasing = self.releasing.read();
         let unused: Vec<_> = self
             .retired
             .lock()
@@ -343,6 +350,14 @@ impl Backend for TreeBackend {
     fn running_compactions(&self) -> Vec<u64> {
         let numbers = self.shared.running.iter().map(|number| number.load(Ordering::Relaxed));
         numbers.filter(|number| *number > 0).collect()
+    }
+
+    fn begin_erasure(&self) -> Result<(), Error> {
+        self.shared.begin_erasure()
+    }
+
+    fn erasure_progress(&self) -> ErasureProgress {
+        self.shared.erasure_progress()
     }
 
     fn set_low_on_space(&self, is_low: bool) {

@@ -30,11 +30,18 @@ pub(super) fn is_due(blobs: &Blobs, load: Load) -> bool {
 }
 
 impl Relocation {
-    /// Selects the stalest files whose live values fit in `budget`. Returns `None` if files are due, but none fits.
-    pub fn plan(version: Arc<Version>, level: usize, load: Load, mut budget: u64) -> Option<Relocation> {
+    /// Selects the stalest files whose live values fit in `budget`. Returns `None` if files are due, but none fits. The
+    /// files in `erased` are due even if they have only one stale value.
+    pub fn plan(
+        version: Arc<Version>,
+        level: usize,
+        load: Load,
+        erased: &BTreeSet<u64>,
+        mut budget: u64,
+    ) -> Option<Relocation> {
         let mut due: Vec<&Blobs> = version
             .referenced_blobs()
-            .filter(|blobs| blobs.level >= level && is_due(blobs, load))
+            .filter(|blobs| blobs.level >= level && (is_due(blobs, load) || erased.contains(&blobs.file.id())))
             .collect();
         due.sort_by(|one, other| other.stale_ratio().total_cmp(&one.stale_ratio()));
         let fitting = due.iter().filter(|blobs| {

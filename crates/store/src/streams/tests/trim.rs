@@ -344,3 +344,29 @@ async fn deleted_stream_files_are_removed_once_durable() {
     streams.remove_trimmed(&trimmed).run().unwrap();
     assert!(disk.paths().is_empty() && streams.forgotten.is_empty());
 }
+
+#[tokio::test]
+async fn early_rolls_do_not_depend_on_restarts() {
+    let rules = RollRules {
+        closes_trimmed: true,
+        period_ms: Some(10),
+    };
+    for restarts in [false, true] {
+        let disk = CrashDisk::default();
+        let (mut streams, mut start) = (open(&disk, &[]).unwrap(), 0);
+        for end in (3..=24).step_by(3) {
+            streams.roll_rules = rules;
+            fill(&mut streams, STREAM, end);
+            if end == 6 {
+                start = 1;
+                trim(&mut streams, start);
+            }
+            if restarts {
+                streams.sync().unwrap();
+                streams = open_at(&disk, start, end).unwrap();
+            }
+        }
+        // The trim closes the first segment, and the periods end at 10 and 20.
+        assert_eq!(bases(&disk), [0, 6, 12, 21]);
+    }
+}
