@@ -27,6 +27,7 @@ pub mod backup;
 pub mod calls;
 #[doc(hidden)]
 pub mod decoders;
+mod erasure;
 mod health;
 mod kafka;
 mod lifecycle;
@@ -52,6 +53,7 @@ pub mod tiering;
 mod topology;
 
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
+pub use erasure::ERASED_FILE;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError, Wait};
 pub use lifecycle::restore::{
     RESTORE_STAGING, RestoreError, RestoreEvent, RestoreOptions, Restored, backup_catalog, restore,

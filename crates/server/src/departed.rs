@@ -16,7 +16,8 @@ use store::format::supersession;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 14] = [
+const NODE_FILES: [&str; 15] = [
+    node::ERASED_FILE,
     node::PROMISES_FILE,
     node::backup::DESTINATION_FILE,
     "conflict",

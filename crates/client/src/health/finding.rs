@@ -55,6 +55,7 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::TopologyDeviation
             | C::StandbyNotReady
             | C::ChangeWaiting
+            | C::ErasureOverdue
     )
 }
 
@@ -73,7 +74,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::BackupRetrying | C::BackupDamaged => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
-        C::TimersHeld | C::ApplierBusy => Warning,
+        C::TimersHeld | C::ApplierBusy | C::ErasureOverdue => Warning,
         C::TopologyDeviation => Warning,
         C::LeaderDisplaced => Info,
         C::StandbyLagExceeded => Critical,
@@ -161,6 +162,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::StandbyNotReady => "follow the instructions in the cause; `seachange standby status` shows all standbys",
         C::StandbyLagExceeded => SUSPENSION_REMEDY,
         C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
+        C::ErasureOverdue => "follow the instructions in the cause, and see docs/guides/erasing-data.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => TIMERS_REMEDY,

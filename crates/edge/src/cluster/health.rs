@@ -139,6 +139,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::CallsFailed => HealthCode::CallsFailed,
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
         ProblemKind::ApplierBusy => HealthCode::ApplierBusy,
+        ProblemKind::ErasureOverdue => HealthCode::ErasureOverdue,
         ProblemKind::TaskFailing => HealthCode::TaskFailing,
         ProblemKind::MemberStalled => HealthCode::MemberStalled,
         ProblemKind::CommitsStalled => HealthCode::CommitsStalled,

@@ -110,6 +110,7 @@ pub struct Handle {
     pub(crate) loss_bound: crate::standby::loss_bound::LossBound,
     pub(crate) standby_readings: Arc<parking_lot::Mutex<crate::standby::monitor::Readings>>,
     pub(crate) backup_probe: crate::standby::backup_probe::Probed,
+    pub(crate) erasure: Arc<crate::erasure::status::Status>,
 }
 
 impl Handle {

@@ -54,11 +54,25 @@ impl Observed {
         self.state_part(page);
         self.timers_part(page);
         self.maintenance_part(page);
+        self.erasure_part(page);
         self.migrations_part(page);
         self.handle.backup_metrics(page);
         self.handle.tiering_metrics(page);
         self.handle.call_metrics(page);
         self.handle.standby_metrics(page);
+    }
+
+    fn erasure_part(&self, page: &mut Page) {
+        let catalog = self.handle.applied_state.catalog();
+        let age_ms = self.handle.erasure.age_ms(&catalog, self.handle.clocks.lower_bound());
+        let overdue_ms = age_ms
+            .zip(catalog.erasure_ms())
+            .map_or(0, |(age, allowed)| age.saturating_sub(allowed));
+        page.gauge(
+            "seachange_erasure_overdue_seconds",
+            "Time by which this node may have stored a deleted value for longer than `erasure-seconds`.",
+        )
+        .is(overdue_ms as f64 / 1000.0);
     }
 
     fn migrations_part(&self, page: &mut Page) {

@@ -21,7 +21,7 @@ use super::error::StorageError;
 use super::history::{self, TermHistory};
 use super::jobs::{Job, Jobs};
 use super::repair::{INCOMING, RepairError, Source, sync_incoming};
-use super::replay_retention::ReplayRetention;
+use super::replay_retention::{LogHolds, ReplayRetention};
 use super::snapshots::{ChunkRequest, FileRequest, SnapshotStore, StorageProblem};
 use crate::limits::{self, REBUILD_RETRY, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::peer::Peers;
@@ -352,6 +352,10 @@ impl Maintenance {
     /// Retains the log after the entry `after` for the continuous backup, or releases it.
     pub(crate) fn hold_log_for_backup(&self, after: Option<Index>) {
         self.0.retained.hold_for_backup(after);
+    }
+
+    pub(crate) fn log_holds(&self) -> LogHolds {
+        self.0.retained.holds()
     }
 
     /// Keeps trimmed stream segments from being deleted until the result is dropped.

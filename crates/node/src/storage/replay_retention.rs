@@ -44,7 +44,21 @@ impl Purges {
     }
 }
 
+/// The entries after which the log is retained, by purpose.
+pub struct LogHolds {
+    pub replay: Option<Index>,
+    pub backup: Option<Index>,
+}
+
 impl ReplayRetention {
+    pub fn holds(&self) -> LogHolds {
+        let purges = self.0.purges.lock();
+        LogHolds {
+            replay: purges.pinned,
+            backup: purges.backup,
+        }
+    }
+
     pub fn log(&self) -> &Log {
         &self.0.log
     }

@@ -1,3 +1,4 @@
 //! Stream retention.
 
+mod expiry;
 pub(crate) mod retention;

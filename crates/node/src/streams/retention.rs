@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Instant;
+use environment::{Environment, Instant};
 use machine::kafka::{Config, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
+use super::expiry::Expiry;
 use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RETENTION_INTERVAL;
 use crate::state::applied_state::AppliedState;
@@ -20,12 +21,12 @@ use crate::state::applied_state::AppliedState;
 /// [`start_within`].
 const OVERDUE_MS_MIN: u64 = 60_000;
 
-/// Retention limits for each stream. Events are deleted in whole segments, and the active segment is never deleted.
+/// Retention limits for each stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
     /// The oldest segments are deleted as long as at least this many bytes remain. `None` means no size limit.
     pub bytes: Option<u64>,
-    /// A segment is deleted when its last event is older than this. `None` means no age limit.
+    /// Events that are older than this are trimmed. `None` means no age limit.
     pub age: Option<Duration>,
 }
 
@@ -34,13 +35,20 @@ pub(crate) struct Trims {
     retention: Retention,
     streams: StreamReader,
     applied_state: Arc<AppliedState>,
+    expiry: Expiry,
     due: Instant,
 }
 
 impl Trims {
-    pub fn new(retention: Retention, streams: StreamReader, applied_state: Arc<AppliedState>) -> Trims {
+    pub fn new(
+        environment: Environment,
+        retention: Retention,
+        streams: StreamReader,
+        applied_state: Arc<AppliedState>,
+    ) -> Trims {
         Trims {
             retention,
+            expiry: Expiry::new(environment, streams.clone()),
             streams,
             applied_state,
             due: Instant::default(),
@@ -59,9 +67,13 @@ impl Duty for Trims {
         // Read the append times after the spans, so that they cover every record in the spans. The summary in the
         // leader's view may be older.
         let append_times = self.applied_state.kafka().1.append_times;
+        let expired = retention.age.map(|age| self.expiry.poll(age, view)).unwrap_or_default();
         let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
         let mut starts: BTreeMap<String, Offset> = of_events
-            .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
+            .filter_map(|(stream, extent)| {
+                let by_events = expired.get(stream).copied().filter(|start| *start > extent.start);
+                Some((stream.clone(), retention.start_of(extent, now_ms).max(by_events)?))
+            })
             .collect();
         let topics = view.catalog().topics.values();
         for topic in topics.filter(|topic| !view.catalog().is_topic_frozen(&topic.name)) {

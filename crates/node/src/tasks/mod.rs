@@ -25,6 +25,7 @@ use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::backup::upload::Uploader;
 use crate::backup::{self, Bucket};
 use crate::calls::executor::Executor;
+use crate::erasure;
 use crate::health::disk_probe;
 use crate::health::watchdog::Watchdog;
 use crate::maintenance::{digest_comparison, digest_reads, disk_monitor, local_metadata, scrub, snapshots};
@@ -138,6 +139,19 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     });
     start_standby_monitors(node, backup_store);
     start_promotion_tasks(node);
+    start_erasure_task(node);
+}
+
+fn start_erasure_task(node: &Arc<Handle>) {
+    spawn_worker(node, "erasure", |node| {
+        let files = erasure::Files {
+            watch: watch(node),
+            maintenance: node.maintenance.clone(),
+            group: node.group.clone(),
+            log: node.log.clone(),
+        };
+        erasure::task::run(files, node.erasure.clone())
+    });
 }
 
 fn start_promotion_tasks(node: &Arc<Handle>) {
@@ -411,8 +425,8 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
     };
     let (streams, state) = (node.streams.clone(), node.applied_state.clone());
     spawn_on_leader(node, "duties", move || {
-        let trims = Trims::new(retention, streams, state);
         let environment = duty_loop.watch.environment.clone();
+        let trims = Trims::new(environment.clone(), retention, streams, state);
         duty_loop.run(duties::all(environment, trims, options.scan_interval, started))
     });
     let (state, clocks, commands, metrics) = (watch(node), node.clocks.clone(), node.clone(), node.metrics.clone());

@@ -7,6 +7,7 @@ mod compression;
 mod connections;
 mod copy;
 mod damage;
+mod erasure;
 mod every_file;
 mod expiry;
 mod file_snapshots;

@@ -386,3 +386,23 @@ fn trim_succeeds_on_full_disk() {
         stop(a).await;
     });
 }
+
+#[test]
+fn quiet_stream_expires_within_its_segment() {
+    simulate(async {
+        let age = Some(Duration::from_secs(100));
+        let world = World::with_retention(Retention { bytes: None, age });
+        let a = world.start("a", &[], None).await;
+        world.install(&[&a]).await;
+        // One event every 40 seconds. All of them would fit in one segment, and in one interval of its index.
+        for end in 1..=8_u64 {
+            world.emit(&[&a], 1).await;
+            world.environment.sleep(Duration::from_secs(40)).await;
+            assert_eq!(extent(&a), (end.saturating_sub(2), end));
+        }
+        let first = world.files("a").into_keys().next();
+        assert_eq!(first, Some(format!("{:020}.segment", 6)));
+        world.environment.sleep(Duration::from_secs(80)).await;
+        assert_eq!((extent(&a), world.files("a").len()), ((8, 8), 0));
+    });
+}

@@ -41,7 +41,7 @@ settings! {
         /// Bytes to retain per stream; the oldest 64 MiB files are deleted as long as this much remains; 0 means
         /// unlimited
         stream_retain_bytes: Size.default_value("0") => stream_retain_bytes: Option<u64> = limit;
-        /// Hours to retain events; a stream file is deleted once its last event is older; 0 means unlimited
+        /// Hours to retain events; 0 means unlimited
         stream_retain_hours: Hours.default_value("0").range(Setting::StreamRetainHours.range())
             => stream_retain: Option<Duration> = limit_in_hours;
     }

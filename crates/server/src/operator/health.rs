@@ -58,6 +58,10 @@ pub fn blocks_restart(finding: &HealthFinding) -> bool {
     if finding.code == C::TopologyDeviation {
         return false;
     }
+    // Erasure continues after a restart, and has no effect on the quorum.
+    if finding.code == C::ErasureOverdue {
+        return false;
+    }
     // A restart with other flags may be what a standby needs.
     if matches!(finding.code, C::StandbyNotReady | C::StandbyBoundIneffective) {
         return false;

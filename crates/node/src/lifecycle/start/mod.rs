@@ -375,6 +375,7 @@ fn start_handle(
         loss_bound,
         standby_readings: Arc::default(),
         backup_probe: Arc::default(),
+        erasure: Arc::default(),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         promoter: promoter(config, environment, applying, applied_state),

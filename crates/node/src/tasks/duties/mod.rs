@@ -20,6 +20,7 @@ use tracing::{debug, info, warn};
 
 use crate::apps::{garbage_collection, rehearsal_duty, verification_duty};
 use crate::background::{Due, Duty, LeaderView, StateWatch};
+use crate::erasure;
 use crate::kafka::compaction;
 use crate::maintenance::comparison_duty;
 use crate::members::followers::Followers;
@@ -52,6 +53,7 @@ pub fn all(environment: Environment, trims: Trims, scrub_interval: Duration, sta
         Box::new(digest_duty::DigestBackfills),
         Box::new(key_expiry::KeyExpiry),
         Box::new(trims),
+        Box::new(erasure::duty::Rounds::default()),
         Box::new(comparison_duty::Marks::new(scrub_interval, started)),
     ]
 }
@@ -104,7 +106,12 @@ impl DutyLoop {
     async fn propose(&self, Due { body, description }: Due, last_error: &mut String) {
         let is_routine = matches!(
             body,
-            Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_) | Body::ControlJournal(_)
+            Body::Tick
+                | Body::MarkDigest
+                | Body::OpenWindow(_)
+                | Body::CleanTopics(_)
+                | Body::ControlJournal(_)
+                | Body::AdvanceErasure(_)
         );
         if !is_routine {
             debug!(target: CHANGE, what = description, "proposing a leader action");

@@ -1,6 +1,7 @@
 //! Standbys, switchovers and promotions, with three voters in one region and three standbys in another.
 
 mod backup;
+mod erasure;
 mod lag;
 mod promotion;
 mod switchover;

@@ -214,6 +214,8 @@ pub enum HealthCode {
     StandbyLagExceeded = 70,
     /// `standby-lag-max-ms` is set, but the cluster has no standby that could be promoted.
     StandbyBoundIneffective = 71,
+    /// Deleted or replaced values may have been stored for longer than `erasure-seconds`.
+    ErasureOverdue = 72,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

@@ -1,0 +1,63 @@
+//! The progress of this node's erasure, for health and metrics.
+
+use std::path::PathBuf;
+
+use machine::{Catalog, NodeId, Problem, ProblemKind, TimeMs};
+use parking_lot::Mutex;
+
+/// The reason why a pass is not complete.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("it has not applied a recent round of erasure, so check that it has a leader and is not parked or paused")]
+    NoRound,
+    #[error("its state files are still being rewritten, so check the speed and the free space of its disk")]
+    Rewrite,
+    #[error(
+        "a majority of the standbys lacks entries that a promotion would lose, so restore the standbys or their link"
+    )]
+    Standbys,
+    #[error("its log awaits the continuous backup, so repair the backup")]
+    Backup,
+    #[error("a member still needs its log or its snapshot")]
+    Member,
+    #[error("a download, an upload or a read view still uses its old files")]
+    Reader,
+    #[error("{} may have the only copy of some data, so delete that directory if you do not need it", .0.display())]
+    SetAside(PathBuf),
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// It is empty until the task has read its record.
+#[derive(Default)]
+pub(crate) struct Status(Mutex<Option<(TimeMs, Obstacle)>>);
+
+impl Status {
+    pub(super) fn publish(&self, erased: TimeMs, obstacle: Obstacle) {
+        *self.0.lock() = Some((erased, obstacle));
+    }
+
+    /// Returns the time for which this node may have stored a deleted value, if an erasure time is set.
+    pub fn age_ms(&self, catalog: &Catalog, now: TimeMs) -> Option<u64> {
+        let erased = self.0.lock().as_ref()?.0;
+        Some(now.0.saturating_sub(erased.max(catalog.erasure?.since).0))
+    }
+
+    pub fn problems(&self, catalog: &Catalog, node: NodeId, now: TimeMs) -> Vec<Problem> {
+        let is_overdue = self.age_ms(catalog, now) > catalog.erasure_ms();
+        let own = self.0.lock().as_ref().filter(|_| is_overdue).map(|(_, obstacle)| {
+            let name = catalog.node_name(node);
+            format!("node {name} may store values that were deleted more than erasure-seconds ago: {obstacle}")
+        });
+        let migrations = catalog.overdue_migrations(now).map(|(application, change)| {
+            format!(
+                "change {change} of {application} has retained replaced values for its revert for more than \
+                 erasure-seconds: finalize it"
+            )
+        });
+        let messages = own.into_iter().chain(migrations);
+        messages
+            .map(|message| ProblemKind::ErasureOverdue.with(message))
+            .collect()
+    }
+}
