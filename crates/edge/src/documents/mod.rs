@@ -272,18 +272,40 @@ pub(super) async fn patch_one(
 }
 
 /// Delete a document
+///
+/// With `for_good`, the request also deletes the document's earlier versions and their files, even if the document itself
+/// is already deleted.
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "delete_document",
-    params(("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."), KeyHeader),
+    params(
+        ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."),
+        KeyHeader,
+        ("for_good" = Option<bool>, Query, description = "Also deletes the earlier versions and their files. Requires level 5."),
+    ),
     responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(
     api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
-    request: Request,
+    mut request: Request,
 ) -> Result<Response, ApiError> {
-    let parameters = DocumentParameters::default();
-    write_one(&api, &collection, Some(id), DocumentHow::Delete, parameters, request).await
+    // Released nodes ignore all parameters of this route, so others are not rejected.
+    match parameter_bytes(request.uri(), "for_good").as_deref() {
+        None | Some(b"false") => {
+            let parameters = DocumentParameters::default();
+            write_one(&api, &collection, Some(id), DocumentHow::Delete, parameters, request).await
+        }
+        Some(b"true") => {
+            let Ok(context) = request.extract_parts::<RequestContext>().await;
+            preconditions::reject_others(request.headers(), &[header::IF_MATCH])?;
+            let if_match = entity_tags(request.headers(), &header::IF_MATCH)?;
+            let index = service::erase(&api, &context, (&collection, &id), if_match).await?;
+            Ok((StatusCode::NO_CONTENT, [(INDEX_HEADER, HeaderValue::from(index.0))]).into_response())
+        }
+        Some(_) => Err(ApiError::malformed(
+            "for_good must be true or false; the request had no effect",
+        )),
+    }
 }
 
 /// Write multiple documents

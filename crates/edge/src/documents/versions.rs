@@ -5,7 +5,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use machine::Consistency;
-use machine::limits::{KEY_BYTES_MAX, SCAN_ROWS_MAX};
+use machine::erasure::{VERSION_DIGITS, history_prefix};
+use machine::limits::SCAN_ROWS_MAX;
 
 use super::collections::{APPLICATION, HISTORY};
 use super::service::{Document, DocumentList, Stored, as_unknown_collection, read_row};
@@ -13,24 +14,6 @@ use crate::codes::ApiError;
 use crate::http::cursor::{self, Range};
 use crate::http::feed::FeedError;
 use crate::service::{Api, Scan};
-
-/// The number of hexadecimal digits in the version number at the end of a key.
-const VERSION_DIGITS: usize = 16;
-
-/// Returns the common prefix of the keys of a document's versions, as `apps/documents/src/versions.rs` writes them. The
-/// end-to-end test `history_keys_match_the_module` compares the two.
-fn prefix(collection: &str, id: &str) -> String {
-    let plain = format!("{collection}/{id}\0");
-    if plain.len() + VERSION_DIGITS <= KEY_BYTES_MAX {
-        return plain;
-    }
-    let hash = id
-        .bytes()
-        .fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d_u128, |hash, byte| {
-            (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
-        });
-    format!("{collection}/\0{hash:032x}\0")
-}
 
 /// Reads an earlier version. The caller must have read the document first, so that this read sees state that is at
 /// least as recent.
@@ -40,7 +23,7 @@ pub(super) async fn read_earlier(
     id: &str,
     version: u64,
 ) -> Result<Option<Stored>, ApiError> {
-    let key = format!("{}{version:0VERSION_DIGITS$x}", prefix(collection, id));
+    let key = format!("{}{version:0VERSION_DIGITS$x}", history_prefix(collection, id));
     Ok(read_row(api, HISTORY, &key, Consistency::Stale).await?.1)
 }
 
@@ -70,7 +53,7 @@ impl History {
 
     /// Reads the first page, or the page after `cursor`.
     pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, ApiError> {
-        let mut range = Range::with_prefix(prefix(&self.collection, &self.id));
+        let mut range = Range::with_prefix(history_prefix(&self.collection, &self.id));
         let key_bytes = range.start.len() + VERSION_DIGITS;
         if let Some(cursor) = cursor {
             range = cursor::remaining_range(cursor, range, true)?;

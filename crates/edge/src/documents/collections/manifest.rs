@@ -20,7 +20,7 @@ pub(crate) fn unknown(name: &str) -> ApiError {
 }
 
 /// Rejects an invalid or reserved collection name.
-pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     if !machine::manifest::is_name(name) {
         let detail = format!(
             "{name:?} is not a valid collection name: start with a letter, and use only a-z 0-9 - _; the request had \

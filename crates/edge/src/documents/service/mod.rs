@@ -1,5 +1,6 @@
 //! Reads and writes of the documents in a collection.
 
+mod erase;
 mod first_write;
 pub(super) mod search;
 mod write;
@@ -9,6 +10,7 @@ use machine::Index;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+pub(super) use self::erase::erase;
 pub(super) use self::write::write;
 use super::collections::{APPLICATION, manifest, permanent_drop};
 use crate::codes::ApiError;

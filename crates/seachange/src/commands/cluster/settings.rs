@@ -114,6 +114,7 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::IdempotencyKeysPaused) => "new keys are accepted, except after a stopped migration",
         Some(Setting::StandbyLagMaxMs) => "writes do not depend on the standbys",
         Some(Setting::Voters) => "new members become voters, and no spare replaces a dead voter",
+        Some(Setting::ErasureSeconds) => "deleted values can stay in the nodes' files",
         None => "not set",
     }
 }

@@ -6,6 +6,7 @@ use client::wire::DocumentWritten;
 use client::wire::limits::{BLOB_BYTES_MAX, COMMAND_BYTES_MAX};
 use client::{HttpRequest, HttpResponse, escape};
 use environment::Environment;
+use machine::Feature;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -105,10 +106,15 @@ pub struct PatchArguments {
 
 /// Flags of `collection delete`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  seachange collection delete books dune")]
+#[command(
+    after_help = "Examples:\n  seachange collection delete books dune\n  seachange collection delete people ada --permanent"
+)]
 pub struct DeleteArguments {
     #[command(flatten)]
     pub target: Target,
+    /// Also delete the document's earlier versions and their files
+    #[arg(long)]
+    pub permanent: bool,
     #[command(flatten)]
     pub precondition: Precondition,
 }
@@ -209,7 +215,14 @@ impl PatchArguments {
 
 impl DeleteArguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
-        let (mut collection, path) = self.target.locate(environment, &[])?;
+        let parameters = [("for_good", self.permanent.then(|| true.to_string()))];
+        let (mut collection, path) = self.target.locate(environment, &parameters)?;
+        // Earlier releases ignore the parameter.
+        let level = Feature::Erasure.level();
+        if self.permanent && collection.admin.level().await?.level < level.0 {
+            let problem = format!("--permanent requires cluster level {level}, so nothing was deleted");
+            return Err(CliError::failed(problem, "Upgrade the nodes, and run `seachange level raise`.").into());
+        }
         collection
             .write(self.precondition.add_to(HttpRequest::delete(path)))
             .await?;

@@ -48,12 +48,13 @@ pub(super) async fn compare<'a>(
             let ends_pauses = Setting::named(name) == Some(Setting::IdempotencyKeysPaused) && value == 0;
             let shortens_keys = Setting::named(name) == Some(Setting::IdempotencyKeySeconds)
                 && value < current.value.unwrap_or(DEFAULT_SECONDS);
+            let erases_replies = Setting::named(name) == Some(Setting::ErasureSeconds) && is_lower(before, after);
             difference.add(
                 format!(
                     "{} -> {value}",
                     current.value.map_or("unset".to_owned(), |it| it.to_string())
                 ),
-                is_retention && is_lower(before, after) || ends_pauses || shortens_keys,
+                is_retention && is_lower(before, after) || ends_pauses || shortens_keys || erases_replies,
             );
         }
         differences.extend(

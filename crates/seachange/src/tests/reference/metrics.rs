@@ -25,7 +25,7 @@ const SECTIONS: &Sections = &[
     ("calls", "calls_"),
     ("standby", "standby_"),
     ("authentication", "sign_in_"),
-    ("storage", "state_ checkpoint_ snapshot stream_ disk_"),
+    ("storage", "state_ checkpoint_ snapshot stream_ disk_ erasure_"),
     ("logging", "log_lines_ slow_ traces_ spans_"),
     ("process", "build_ node_ uptime_ process_"),
 ];

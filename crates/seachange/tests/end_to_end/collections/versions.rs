@@ -44,3 +44,58 @@ async fn history_keys_match_the_module() {
     assert_eq!(numbers(&node.ok("GET", &next, "").await), [8, 7]);
     assert_eq!(node.json("GET", "/books/documents/x/versions?limit=0", "").await.0, 400);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn permanent_deletion_leaves_no_rows() {
+    let (cluster, environment) = cluster(3).await;
+    let mut node = Node::first(&cluster, &environment);
+    node.address = cluster.addresses().remove((cluster.leader().await.unwrap() + 1) % 3);
+    node.ok("PUT", "/books", r#"{"versions":1000}"#).await;
+    let long = "x".repeat(KEY_BYTES_MAX);
+    for id in ["a", &long] {
+        let path = format!("/books/documents/{id}");
+        let file = node
+            .request("PUT", &path, &[("content-type", "image/png")], "bytes")
+            .await;
+        assert_eq!(file.status, 201);
+    }
+    // The history of `a` takes several commands.
+    let ids = std::iter::repeat_n("a", 600).chain([&*long, "b", "b"]);
+    let writes = Vec::from_iter(ids.map(|id| json!({"how": "replace", "id": id, "document": {}})));
+    node.ok("POST", "/books/bulk", &json!({"writes": writes}).to_string())
+        .await;
+    let erase = async |id: &str, headers: &[(&str, &str)]| {
+        let path = format!("/books/documents/{id}?for_good=true");
+        node.request("DELETE", &path, headers, "").await.status
+    };
+    assert_eq!(erase("a", &[("if-match", "\"other\"")]).await, 412);
+    assert_eq!(node.json("DELETE", "/books/documents/a?for_good=yes", "").await.0, 400);
+    assert_eq!(node.json("DELETE", "/films/documents/a?for_good=true", "").await.0, 404);
+    for _ in 0..2 {
+        assert_eq!(erase("a", &[("idempotency-key", "k"), ("if-match", "*")]).await, 204);
+    }
+    assert_eq!(erase("a", &[]).await, 404);
+    node.ok("DELETE", &format!("/books/documents/{long}"), "").await;
+    CommandLine::of(&cluster).ok(&["collection", "delete", "books", &long, "--permanent"]);
+
+    for (table, count) in [("books", 1), ("history", 1), ("pieces", 0)] {
+        let path = format!("/v1/apps/documents/tables/{table}/rows");
+        let page: Value = node.http.get_json(&path).await.unwrap();
+        assert_eq!(page["rows"].as_array().unwrap().len(), count, "{table}");
+    }
+    assert_eq!(
+        numbers(&node.ok("GET", "/books/documents/b/versions", "").await),
+        [2, 1]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
+async fn permanent_deletion_requires_level_5() {
+    let environment = environment::real::environment();
+    let cluster = upgraded_from_0_2_0(&environment, &[("/books/documents/a", "{}")]).await;
+    let node = Node::first(&cluster, &environment);
+    let (_, problem) = node.json("DELETE", "/books/documents/a?for_good=true", "").await;
+    assert_eq!(problem["code"], "change_refused");
+    node.ok("GET", "/books/documents/a", "").await;
+}

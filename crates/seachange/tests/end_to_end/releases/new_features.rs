@@ -213,6 +213,11 @@ const STEPS: &[Step] = &[
         features: &[Feature::Topology],
         run: |cluster| Box::pin(desire_topology(cluster)),
     },
+    Step {
+        name: "erasure",
+        features: &[Feature::Erasure, Feature::SegmentRolls],
+        run: |cluster| Box::pin(erase(cluster)),
+    },
     // This step leaves a single node.
     Step {
         name: "recovery",
@@ -249,6 +254,16 @@ async fn desire_topology(cluster: &mut LocalCluster) {
     // The following steps require a healthy cluster, whatever its nodes are.
     ok(program(), cluster, &["settings", "unset", "voters"]);
     ok(program(), cluster, &["settings", "unset", "leader-zones"]);
+}
+
+async fn erase(cluster: &mut LocalCluster) {
+    ok(program(), cluster, &["settings", "set", "erasure-seconds", "24h"]);
+    ok(program(), cluster, &["collection", "put", "keyed", "erased", "{}"]);
+    ok(
+        program(),
+        cluster,
+        &["collection", "delete", "keyed", "erased", "--permanent"],
+    );
 }
 
 async fn import_kafka(cluster: &mut LocalCluster) {
