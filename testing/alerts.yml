@@ -150,6 +150,20 @@ tests:
               summary: "node a:1 found missing or damaged offloaded objects"
               runbook: "docs/guides/tiered-storage.md#failures"
 
+  - name: erasure is overdue
+    interval: 1m
+    input_series:
+      - {series: 'seachange_erasure_overdue_seconds{instance="a:1"}', values: '0 0+60x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: SeachangeErasureOverdue, exp_alerts: []}
+      - eval_time: 9m
+        alertname: SeachangeErasureOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 may store deleted values for longer than erasure-seconds"
+              runbook: "docs/guides/erasing-data.md#overdue-erasure"
+
   - name: one node is isolated from a healthy cluster
     interval: 15s
     input_series:

@@ -76,11 +76,13 @@ pub enum Workload {
     WitnessWithTransactions,
     /// Batches of commands that exceed their fuel budget.
     Budgets,
+    /// Permanent deletions of documents, and the erasure of stored replies.
+    Erasure,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 19] = [
+    pub const ALL: [Workload; 20] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -100,6 +102,7 @@ impl Workload {
         Workload::WitnessWithTopics,
         Workload::WitnessWithTransactions,
         Workload::Budgets,
+        Workload::Erasure,
     ];
 
     /// Returns whether the workload belongs to the combined suite, which has no other applications.
@@ -127,6 +130,7 @@ impl Workload {
                 | Workload::Releases
                 | Workload::Steps
                 | Workload::Conversions
+                | Workload::Erasure
         )
     }
 
@@ -157,6 +161,7 @@ impl Workload {
                 | Workload::Releases
                 | Workload::Steps
                 | Workload::Conversions
+                | Workload::Erasure
         ) || self.is_combined()
     }
 
@@ -166,6 +171,7 @@ impl Workload {
         match self {
             Workload::Kafka => "kafka",
             Workload::Budgets => "budgets",
+            Workload::Erasure => "erasure",
             Workload::Tokens => "tokens",
             Workload::Documents => "documents",
             Workload::Timers => "timers",
@@ -191,6 +197,7 @@ impl Workload {
     pub fn feature(self) -> Feature {
         match self {
             Workload::Kafka => Feature::Topics,
+            Workload::Erasure => Feature::Erasure,
             Workload::Tokens => Feature::Access,
             Workload::Documents | Workload::Indexes | Workload::Budgets => Feature::Config,
             Workload::Timers => Feature::Timers,
@@ -212,6 +219,7 @@ impl Workload {
         match self {
             Workload::Kafka => kafka::run(context).await,
             Workload::Budgets => budgets::run(context).await,
+            Workload::Erasure => documents::erasure::run(context).await,
             Workload::Tokens => tokens::run(context).await,
             Workload::Documents => documents::run(context).await,
             Workload::Timers => timers::run(context).await,

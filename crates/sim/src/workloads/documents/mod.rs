@@ -3,6 +3,7 @@
 //! Every write is conditional and carries the version that it expects to create, so a document's history is a single chain.
 
 pub(super) mod conversions;
+pub(super) mod erasure;
 mod expiry;
 mod permanent_drop;
 mod removed_rule;

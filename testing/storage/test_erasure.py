@@ -1,0 +1,100 @@
+"""Deletes a marked value, and searches every file of three nodes for it after the erasure time."""
+
+import json
+import unittest
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+
+from clock import Clock
+from harness import until
+from model import Model
+from node import Node, Workspace
+
+# No file of a node is compressed. This marker would shrink if one were, and the search before the deletion would then fail.
+MARKER = "erase-me-" * 8
+PEOPLE = "/v1/collections/people"
+DOCUMENT = f"{PEOPLE}/documents/{MARKER}"
+PLACES = ["log/*.log", "log/damaged-*/*", "state*/tree/tables/*", "state*/tree/blobs/*", "snapshots/*/*/*", "streams/*/*"]
+
+
+def copies(node, pattern="**/*"):
+    found = []
+    for path in node.files(pattern):
+        with suppress(FileNotFoundError, IsADirectoryError):
+            if MARKER.encode() in path.read_bytes():
+                found.append(path)
+    return found
+
+
+class Erasure(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(Workspace())
+        self.clock, self.model = Clock(self.workspace), Model()
+        self.nodes = [Node(self.workspace, name) for name in "abc"]
+        self.node = self.nodes[0]
+        for node in self.nodes:
+            node.start(*([] if node is self.node else [f"--join={self.node.peer}"]), variables=self.clock.variables)
+            node.await_conversion()
+        self.node.until("the voters", lambda: sum(member["voter"] for member in self.node.status()["members"]) == 3)
+
+    def keyed_write(self):
+        """Returns the status and the body. The stored reply contains the document's id."""
+        with closing(HTTPConnection(self.node.http)) as connection:
+            headers = {"Content-Type": "application/json", "Idempotency-Key": "k"}
+            connection.request("PUT", DOCUMENT, json.dumps({"name": MARKER}), headers)
+            response = connection.getresponse()
+            return response.status, json.load(response)
+
+    def await_followers(self):
+        index = self.node.call("GET", f"{PEOPLE}/count")["index"]
+        until("the followers", lambda: all(node.status()["applied"] >= index for node in self.nodes))
+
+    def spread_marker(self):
+        self.node.call("PUT", PEOPLE, {"versions": 10, "indexes": [{"name": "name", "fields": ["name"]}]})
+        self.node.call("PUT", "/v1/apps/documents/tables/people/changes")
+        self.assertEqual(self.keyed_write()[0], 201)
+        # The file shares a blob file with live values, so that it is not even a tenth of it.
+        self.node.send("PUT", DOCUMENT, MARKER.encode() * 100, "image/png")
+        self.model.put_blobs(self.node, "large")
+        self.node.call("PUT", DOCUMENT, {"name": MARKER})
+        self.await_followers()
+        for node in self.nodes:
+            node.snapshot()
+            (node.data / "log/damaged-99").mkdir()
+            (node.data / "log/damaged-99/1.log").write_text(MARKER)
+            self.assertEqual([place for place in PLACES if not copies(node, place)], [])
+
+    def pass_two_hours(self):
+        """Waits for the leader's duties, of which the last one compares the digests every hour."""
+        applied = self.node.status()["applied"]
+        self.clock.advance(120)
+        self.node.until("the duties", lambda: self.node.status()["applied"] > applied + len(self.nodes))
+        self.await_followers()
+
+    def findings(self):
+        return [it["cause"] for it in self.node.call("GET", "/v1/health")["findings"] if it["code"] == "erasure_overdue"]
+
+    def test_deleted_value_leaves_every_file(self):
+        self.node.call("PUT", "/v1/settings/stream-retain-hours", {"value": 1})
+        # The writes follow the first mark, so they wait for as long as any value does.
+        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 24 * 3600})
+        self.spread_marker()
+        self.node.request("DELETE", f"{DOCUMENT}?for_good=true")
+        for _ in range(11):
+            self.pass_two_hours()
+        try:
+            until("the erasure", lambda: not any(copies(node) for node in self.nodes), interval=0.5)
+        except AssertionError as error:
+            error.add_note(f"{[copies(node) for node in self.nodes]}")
+            raise
+        self.pass_two_hours()
+        self.node.until("a healthy report", lambda: not self.findings())
+        self.assertEqual([copies(node) for node in self.nodes], [[], [], []])
+
+        status, problem = self.keyed_write()
+        self.assertEqual((status, problem["code"]), (409, "sequence_reused"))
+        self.assertEqual(self.node.call("GET", f"{PEOPLE}/count")["count"], 0)
+        for node in self.nodes:
+            node.verify()
+            self.model.check(node)
+            self.assertNotIn(MARKER, node.log.read_text())
