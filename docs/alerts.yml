@@ -262,6 +262,14 @@ groups:
           summary: "node {{ $labels.instance }} found missing or damaged offloaded objects"
           runbook: "docs/guides/tiered-storage.md#failures"
 
+      - alert: SeachangeErasureOverdue
+        expr: seachange_erasure_overdue_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} may store deleted values for longer than erasure-seconds"
+          runbook: "docs/guides/erasing-data.md#overdue-erasure"
+
       - alert: SeachangeFilesRunOut
         expr: process_open_fds{job="seachange"} / process_max_fds{job="seachange"} > 0.8
         for: 5m
