@@ -69,6 +69,8 @@ class Node:
         self.log = workspace.directory / f"{name}.log"
         self.http, self.peer = (workspace.enter_context(reserved_address()) for _ in range(2))
         self.process: subprocess.Popen[bytes] | None = None
+        # Additional headers of every request.
+        self.headers: dict[str, str] = {}
         self._environment = workspace.environment
         self._flags = [f"--name={name}", f"--data={self.data}", f"--http={self.http}", f"--peer={self.peer}", *flags]
         workspace.nodes.append(self)
@@ -93,7 +95,7 @@ class Node:
 
     def send(self, method: str, path: str, body: bytes | None, media_type: str) -> bytes:
         with closing(HTTPConnection(self.http, timeout=TIMEOUT_SECONDS)) as connection:
-            connection.request(method, path, body, {"Content-Type": media_type})
+            connection.request(method, path, body, {"Content-Type": media_type, **self.headers})
             response = connection.getresponse()
             if response.status >= 300:
                 raise Rejected(path, response.status, response.read())

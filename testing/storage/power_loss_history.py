@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
+from uuid import uuid4
 
 from model import COLLECTION, Model, read_rows
 from node import Node, Rejected
@@ -78,7 +79,12 @@ class History(Model):
         after = State({key: value for key, value in {**before.rows, **changes}.items() if value is not None}, 0)
         term = node.status()["term"]
         self.promise(states=(before, after))
-        super().write(node, changes)
+        # An election can cause a retry, which must not apply the changes again.
+        node.headers = {"Idempotency-Key": str(uuid4())}
+        try:
+            super().write(node, changes)
+        finally:
+            node.headers = {}
         self.promise(states=(after,), term=term)
         after.events = count_events(node)
 

@@ -157,7 +157,7 @@ class Scenario(ABC):
     def _require_recovery(self, image: Image, promise: Promise, story: str) -> None:
         try:
             self._recover(image, promise)
-        except AssertionError as error:
+        except Exception as error:
             error.add_note(f"{story}\nLost changes: {image.lost}\n{self._save(image)}")
             raise
         self.history.recording.finish()
