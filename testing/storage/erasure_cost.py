@@ -1,6 +1,6 @@
 """Measures the bytes that a node writes in one pass of erasure. Usage: erasure_cost.py STATE_BYTES ROW_BYTES
 
-Each pass follows the deletion of one row in a thousand. The first measurement is of an only voter, the second of one of two voters.
+Each pass follows the deletion of one row in a thousand. The node is first the only voter, and then one of two.
 """
 
 import re

@@ -10,11 +10,11 @@ from harness import until
 from model import Model
 from node import Node, Workspace
 
-# No file of a node is compressed. This marker would shrink if one were, and the search before the deletion would then fail.
+# No file of a node is compressed. In a compressed one, the search before the deletion would miss this marker.
 MARKER = "erase-me-" * 8
 PEOPLE = "/v1/collections/people"
 DOCUMENT = f"{PEOPLE}/documents/{MARKER}"
-PLACES = ["log/*.log", "log/damaged-*/*", "state*/tree/tables/*", "state*/tree/blobs/*", "snapshots/*/*/*", "streams/*/*"]
+PLACES = ["log/*.log", "log/damaged-*/*", "state*/*/tables/*", "state*/*/blobs/*", "snapshots/*/*/*", "streams/*/*"]
 
 
 def copies(node, pattern="**/*"):
@@ -53,7 +53,7 @@ class Erasure(unittest.TestCase):
         self.node.call("PUT", PEOPLE, {"versions": 10, "indexes": [{"name": "name", "fields": ["name"]}]})
         self.node.call("PUT", "/v1/apps/documents/tables/people/changes")
         self.assertEqual(self.keyed_write()[0], 201)
-        # The file shares a blob file with live values, so that it is not even a tenth of it.
+        # The file shares a blob file with live values, and is too small to cause a routine relocation.
         self.node.send("PUT", DOCUMENT, MARKER.encode() * 100, "image/png")
         self.model.put_blobs(self.node, "large")
         self.node.call("PUT", DOCUMENT, {"name": MARKER})
@@ -72,10 +72,11 @@ class Erasure(unittest.TestCase):
         self.await_followers()
 
     def findings(self):
-        return [it["cause"] for it in self.node.call("GET", "/v1/health")["findings"] if it["code"] == "erasure_overdue"]
+        return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
 
     def test_deleted_value_leaves_every_file(self):
         self.node.call("PUT", "/v1/settings/stream-retain-hours", {"value": 1})
+        self.node.call("PUT", "/v1/settings/idempotency-key-seconds", {"value": 48 * 3600})
         # The writes follow the first mark, so they wait for as long as any value does.
         self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 24 * 3600})
         self.spread_marker()
@@ -88,7 +89,7 @@ class Erasure(unittest.TestCase):
             error.add_note(f"{[copies(node) for node in self.nodes]}")
             raise
         self.pass_two_hours()
-        self.node.until("a healthy report", lambda: not self.findings())
+        self.node.until("a healthy report", lambda: "erasure_overdue" not in self.findings())
         self.assertEqual([copies(node) for node in self.nodes], [[], [], []])
 
         status, problem = self.keyed_write()

@@ -91,6 +91,23 @@ fn only_a_new_value_restarts_the_schedule() {
     }
 }
 
+#[test]
+fn open_migration_becomes_overdue() {
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
+    run.outcome("put", r#"a {"owner":"ada"}"#);
+    set(&mut run, Some(100));
+    run.time += QUARTER_MS;
+    let change = run.switched(2, 2, &[1]);
+    let deadline = run.time + 4 * QUARTER_MS;
+    let overdue = |run: &Run, now| Vec::from_iter(run.machine.catalog().overdue_migrations(TimeMs(now)).map(|it| it.1));
+    assert_eq!(
+        [deadline, deadline + 1].map(|now| overdue(&run, now)),
+        [vec![], vec![change]]
+    );
+    assert_eq!(run.step(change, Step::Finalize), "done");
+    assert_eq!(overdue(&run, deadline + 1), []);
+}
+
 /// Installs the tables of the built-in application. Document `a` and each of its `versions` has a file with two chunks, and
 /// document `b` has one version.
 fn with_documents(level: Level, versions: u64) -> Run {

@@ -62,11 +62,11 @@ impl Body {
             Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
-            Body::Genesis(_) | Body::Requests(_) | Body::RequestsBy(_) | Body::Tick => Action::to(Right::Operate),
+            Body::Genesis(_) | Body::Requests(_) | Body::RequestsBy(_) | Body::MarkDigest => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::PlanMembers(_) | Body::ReconcileMembers(_) | Body::SetLeaderZones(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
-            Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) => Action::to(Right::Operate),
+            Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) | Body::Tick => Action::to(Right::Operate),
             Body::ImportKafka(request) => Action::to(request.required_right()),
             Body::SetTopicDefaults(_) => Action::to_set_topic_defaults(),
             Body::ChangeTopic(requested) => requested.required_permission(),
@@ -77,7 +77,6 @@ impl Body {
             | Body::ReportCertificate(_)
             | Body::ReportBackupConfiguration(_)
             | Body::RaiseLevel(_)
-            | Body::MarkDigest
             | Body::ResumeCommands
             | Body::AdvanceErasure(_)
             | Body::ReportDigest(_)
