@@ -25,22 +25,25 @@ def write(node: Node, writes: list[dict[str, object]]) -> None:
 
 
 def run_pass(node: Node, deleted: range) -> tuple[int, float]:
-    """Returns the written bytes, and the seconds from the setting to the end of the pass."""
+    """Returns the written bytes, and the duration in seconds."""
     write(node, [{"how": "delete", "id": f"{key:09}"} for key in deleted])
     record = node.data / "erased"
     before = record.exists() and record.read_text()
-    start, started = written_bytes(node), time.monotonic()
+    start = written_bytes(node)
     node.call("PUT", SETTING, {"value": 10})
+    applied = node.status()["applied"]
+    node.until("the round", lambda: node.status()["applied"] > applied)
+    # No further round follows.
+    node.call("PUT", SETTING, {"value": 24 * 3600})
+    started = time.monotonic()
     until("the pass", lambda: record.exists() and record.read_text() != before, seconds=900)
-    result = written_bytes(node) - start, time.monotonic() - started
-    node.call("DELETE", SETTING)
-    return result
+    return written_bytes(node) - start, time.monotonic() - started
 
 
 def main(state_bytes: int, row_bytes: int) -> None:
     with Workspace() as workspace:
         node, other = Node(workspace, "a"), Node(workspace, "b")
-        node.start("--log-segment-bytes=16MiB")
+        node.start()
         rows, batch = state_bytes // row_bytes, 900_000 // row_bytes
         # The key and the document's metadata take about 100 bytes.
         document = "x" * (row_bytes - 100)

@@ -14,6 +14,9 @@ use crate::raft::Group;
 use crate::storage::error::StorageError;
 use crate::storage::maintenance::Maintenance;
 
+/// The time in which the old files are deleted, unless something retains them.
+const DELETION_TIME: Duration = Duration::from_secs(10);
+
 /// The node's parts that a pass acts on.
 pub(crate) struct Files {
     pub watch: StateWatch,
@@ -31,8 +34,8 @@ pub(super) struct Pass {
     base: Index,
     /// The first snapshot of the rewritten state.
     snapshot: Option<Index>,
-    /// Whether the older snapshots have been deleted.
-    is_replaced: bool,
+    /// The time at which the older snapshots were deleted.
+    replaced_at: Option<Instant>,
 }
 
 impl From<StorageError> for Obstacle {
@@ -59,13 +62,13 @@ impl Pass {
             patient_until: files.watch.now() + patience,
             base: newest.map_or(round.index, |newest| newest.index.max(round.index)),
             snapshot: None,
-            is_replaced: false,
+            replaced_at: None,
         })
     }
 
-    /// Returns whether the next round may take over. If it did so earlier, slow passes would never delete anything.
-    pub fn can_be_superseded(&self) -> bool {
-        self.is_replaced
+    /// Returns whether the next round may take over. If it did so earlier, slow passes would never end.
+    pub fn can_be_superseded(&self, now: Instant) -> bool {
+        self.replaced_at.is_some_and(|at| now >= at + DELETION_TIME)
     }
 
     /// Does the work that is possible now, and succeeds once the pass is complete. Blocks.
@@ -85,7 +88,7 @@ impl Pass {
             return Err(Obstacle::Member);
         }
         replace_snapshots(files, snapshot).await?;
-        self.is_replaced = true;
+        self.replaced_at.get_or_insert(files.watch.now());
         files.maintenance.discard_download();
         self.purge_log(files).await?;
         if backend.erasure_progress() != ErasureProgress::Done || has_unlisted_files(files)? {

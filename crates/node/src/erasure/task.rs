@@ -93,7 +93,7 @@ impl Eraser {
 
     fn needs_pass(&self, round: Round, generation: u64) -> bool {
         match &self.pass {
-            Some(pass) => pass.round != round && pass.can_be_superseded(),
+            Some(pass) => pass.round != round && pass.can_be_superseded(self.files.watch.now()),
             // After a restart, the node may apply an earlier round again.
             None => self.record.generation != generation || self.record.passed < round.covers,
         }
