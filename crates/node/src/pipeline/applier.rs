@@ -1,5 +1,6 @@
 //! The applier, which applies committed entries in order on a dedicated thread and replies to their proposers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -124,6 +125,7 @@ impl Applier {
             last: self.environment.clock.now(),
             applying: Duration::ZERO,
             trimmed: Trimmed::default(),
+            standby_zones: self.shared.read().machine.catalog().cluster.standby.zones.clone(),
             sender: message_sender,
             requests: CheckpointRequests::default(),
         };
@@ -587,6 +589,12 @@ impl Applier {
             } else {
                 0
             };
+        // After a power loss, a former voter may not know that the switchover is committed, and could then not be promoted.
+        let zones = &shared.machine.catalog().cluster.standby.zones;
+        let mut has_switched = false;
+        if *zones != checkpoints.standby_zones {
+            has_switched = !std::mem::replace(&mut checkpoints.standby_zones, zones.clone()).is_empty();
+        }
         drop(shared);
         self.metrics.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
@@ -596,7 +604,7 @@ impl Applier {
         // its commands would be replayed.
         let is_large =
             bytes >= bytes_max || checkpoints.applying >= applying_max || offsets >= CHECKPOINT_COPIED_OFFSETS;
-        let is_due = is_large || converts || (bytes > 0 && waited >= checkpoints.interval);
+        let is_due = is_large || converts || has_switched || (bytes > 0 && waited >= checkpoints.interval);
         // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
         // for a long time.
         let frees_space = self.streams.has_new_trims() && waited >= trim_pause;
@@ -710,6 +718,8 @@ struct Checkpoints {
     applying: Duration,
     /// The start offsets of trimmed streams that the checkpoint in progress will make durable.
     trimmed: Trimmed,
+    /// The standby zones that a restart would load, or the first ones since then.
+    standby_zones: BTreeSet<String>,
     sender: mpsc::UnboundedSender<ApplierMessage>,
     requests: CheckpointRequests,
 }
