@@ -225,6 +225,7 @@ class Restore(BackupCase):
         shutil.rmtree(self.new.data)
         self.objects("log/*")[-1].unlink()
         self.assertIn("--to-index", self.restore(code=1))
+        self.verify(code=1)
 
     def test_released_backup_and_hold_survive(self):
         buckets = f"--backup-url={self.backup_url}", f"--tiering-url={self.tier_url}"

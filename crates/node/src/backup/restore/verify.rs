@@ -16,9 +16,11 @@ use super::download::{self, Downloader};
 use crate::backup::contents::Object;
 use crate::backup::error::conclusive;
 use crate::backup::names::SegmentName;
+use crate::backup::notes::Note;
 use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
 use crate::storage::error::StorageError;
 use crate::tiering::{self, LostEvents};
+use machine::TimeMs;
 
 const CONCURRENT_BLOCKS: usize = 8;
 
@@ -95,6 +97,7 @@ pub fn verify<'a>(
             problems.extend(inventory.pages.iter().filter(conflicts).map(describe));
         }
         verifier.pages(inventory).await?;
+        verifier.verified.problems.extend(lost_end(bucket, history).await?);
         let unreadable = verifier
             .offloaded(tier)
             .await
@@ -111,6 +114,16 @@ pub fn verify<'a>(
         verifier.verified.segments = verifier.segments.values().filter(|error| error.is_none()).count() as u64;
         Ok(verifier.verified)
     })
+}
+
+/// Describes the missing last pages, if a note proves them. The listing comes second, because the cluster may be running.
+async fn lost_end(bucket: &Bucket, history: History) -> Result<Option<String>, Error> {
+    let Some((proven, _)) = bucket.note::<(Index, TimeMs)>(&Note::Idle.key(history)).await? else {
+        return Ok(None);
+    };
+    let last = bucket.newest(history).await?.last_entry();
+    Ok((last < proven)
+        .then(|| format!("the log ends at entry {last}, but had reached entry {proven}: its last pages are missing")))
 }
 
 impl Verifier<'_> {
