@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use machine::Index;
 
 use crate::format;
+use crate::state::files::lost_block;
 
 /// An error of a log operation.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +88,11 @@ impl Error {
         move |source| {
             if environment::is_unreadable(&source) {
                 return format::LOG_SEGMENT.unreadable(&path, source.to_string()).into();
+            }
+            if environment::is_device_error(&source)
+                && let Some(lost) = lost_block(&path)
+            {
+                return format::LOG_SEGMENT.unreadable(&path, lost.to_string()).into();
             }
             Error::Disk { path, source }
         }

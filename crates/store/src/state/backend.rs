@@ -4,7 +4,7 @@ use bytes::Bytes;
 use machine::{Row, StateRead, TableId};
 
 use super::files::{Origin, StateFile};
-use super::{Error, Footprint, Size, Usage};
+use super::{Error, Footprint, RowRange, Size, Usage};
 
 /// The visitor of [`Backend::walk`]. It receives the number of deleted rows that were skipped and the next row, and
 /// returns whether to continue.
@@ -185,6 +185,14 @@ pub trait View: StateRead + Send + Sync {
     /// # Errors
     /// See [`Error`].
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error>;
+
+    /// Like [`View::rows`], for a part of the rows.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn rows_in(&self, range: &RowRange, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error> {
+        self.rows(&mut |table, key, row| !range.contains(table, key) || visit(table, key, row))
+    }
 
     /// Returns the immutable files that hold exactly these rows, if there are such files. They exist for as long as the view.
     fn files(&self) -> Option<Vec<(StateFile, Origin)>> {

@@ -17,7 +17,7 @@ use crate::durable;
 use crate::limits::{FJALL_CACHE_BYTES, FJALL_FILES_OPEN};
 
 /// The subdirectory of the tree. It gets this name only when it is complete, and takes precedence over fjall's files.
-const TREE: &str = "tree";
+pub(super) const TREE: &str = "tree";
 
 /// The configuration of the storage engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

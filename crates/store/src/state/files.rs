@@ -96,7 +96,7 @@ pub(super) fn hash(path: &Path) -> io::Result<(u64, u128)> {
 }
 
 /// Returns an error that counts as damage if a file has a lost block.
-pub(super) fn lost_block(path: &Path) -> Option<io::Error> {
+pub(crate) fn lost_block(path: &Path) -> Option<io::Error> {
     hash(path).err().filter(environment::is_unreadable).map(at(path))
 }
 
@@ -134,17 +134,26 @@ pub fn assemble(directory: &Path, files: &[(StateFile, Origin)]) -> io::Result<(
 /// # Errors
 /// Returns any I/O error.
 pub fn link(from: &Path, to: &Path) -> io::Result<()> {
+    if try_link(from, to)? {
+        return Ok(());
+    }
+    copy(File::open(from)?, to)
+}
+
+/// Creates a hard link. Returns false if the file system cannot link the file.
+///
+/// # Errors
+/// Returns any other I/O error.
+pub fn try_link(from: &Path, to: &Path) -> io::Result<bool> {
+    // Linux reports a file system without hard links as EPERM.
+    let unsupported = [
+        ErrorKind::CrossesDevices,
+        ErrorKind::Unsupported,
+        ErrorKind::PermissionDenied,
+    ];
     match fs::hard_link(from, to) {
-        // Linux reports a file system without hard links as EPERM.
-        Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::CrossesDevices | ErrorKind::Unsupported | ErrorKind::PermissionDenied
-            ) =>
-        {
-            copy(File::open(from)?, to)
-        }
-        linked => linked,
+        Err(error) if unsupported.contains(&error.kind()) => Ok(false),
+        linked => linked.map(|()| true),
     }
 }
 
@@ -160,6 +169,13 @@ fn copy(mut from: impl Read, to: &Path) -> io::Result<()> {
         }
     }
     file.sync_data()
+}
+
+/// Returns the device and the inode of a file, which its hard links share.
+#[must_use]
+pub fn identity(path: &Path) -> Option<(u64, u64)> {
+    use std::os::unix::fs::MetadataExt;
+    fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
 /// Returns the disk space that the files below `directories` use. A linked file counts once, and an unreadable one not at all.

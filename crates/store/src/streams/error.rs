@@ -5,6 +5,7 @@ use machine::Offset;
 
 use super::tiering::BlockRef;
 use crate::format;
+use crate::state::files::lost_block;
 
 /// An error from reading or writing a stream.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +79,11 @@ impl Error {
             // A directory in place of a file, or the reverse, counts as corruption.
             io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => Error::damaged(&path, 0, source.to_string()),
             _ if environment::is_unreadable(&source) => Error::damaged(&path, 0, source.to_string()),
+            _ if environment::is_device_error(&source)
+                && let Some(lost) = lost_block(&path) =>
+            {
+                Error::damaged(&path, 0, lost.to_string())
+            }
             _ => Error::Disk { path, source },
         }
     }

@@ -18,6 +18,7 @@ pub mod lost;
 mod pins;
 mod reader;
 mod recover;
+pub mod repair;
 mod roll;
 mod segment;
 mod sync;

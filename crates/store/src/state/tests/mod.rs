@@ -13,6 +13,7 @@ use crate::format;
 
 mod failures;
 mod model;
+mod patch;
 mod read_versions;
 mod tombstones;
 mod tree;

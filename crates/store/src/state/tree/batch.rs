@@ -43,6 +43,12 @@ pub(super) fn is_row_key(full_key: &[u8]) -> bool {
     full_key.len() >= TABLE_BYTES && !(table == NODE_TABLE && key.starts_with(&COMPANION_PREFIX))
 }
 
+/// Returns the entry with the format marker.
+pub(super) fn marker(tally: Tally, sequence: SeqNo) -> InternalValue {
+    let value = [&STATE.prefix()[..], &tally.to_bytes()].concat();
+    InternalValue::from_components(FORMAT_KEY, value, sequence, ValueType::Value)
+}
+
 fn is_large(row: &Row) -> bool {
     SHAPE_BYTES + row.document.len() >= FJALL_SEPARATION_BYTES as usize
 }
@@ -57,7 +63,6 @@ pub(super) fn write(shared: &Shared, batch: &[Write], growth: Size, completes_ta
         is_complete: tally.is_complete || completes_tally,
         size: tally.size + growth,
     };
-    let marker = [&STATE.prefix()[..], &tally.to_bytes()].concat();
     let large = batch
         .iter()
         .filter_map(|(_, _, row)| row.as_ref().filter(|row| is_large(row)));
@@ -71,15 +76,10 @@ pub(super) fn write(shared: &Shared, batch: &[Write], growth: Size, completes_ta
     );
     shared.writes.fetch_add(1, Ordering::Relaxed);
     shared.change(|| {
-        let entries = std::iter::once(InternalValue::from_components(
-            FORMAT_KEY,
-            marker,
-            sequence,
-            ValueType::Value,
-        ))
-        .chain(entries(before, sequence))
-        .chain(companions(&version, batch, sequence, separates)?)
-        .chain(entries(after, sequence));
+        let entries = std::iter::once(marker(tally, sequence))
+            .chain(entries(before, sequence))
+            .chain(companions(&version, batch, sequence, separates)?)
+            .chain(entries(after, sequence));
         let entries = entries.map(|entry| {
             let bytes = entry.key.user_key.len() + entry.value.len();
             writeback.count(bytes)?;

@@ -17,7 +17,7 @@ use crate::state::damage::of_io;
 use crate::state::files::DIRECTORIES;
 use crate::state::{Error, Reclaim, Size, View, write_budget};
 
-const TABLE_BYTES: u64 = 64 << 20;
+pub(super) const TABLE_BYTES: u64 = 64 << 20;
 /// The size up to which all levels are merged at once, which blocks the other stages.
 const MERGE_ALL_BYTES_MAX: u64 = 256 << 20;
 /// The number of ticks without a write after which the store is quiet.

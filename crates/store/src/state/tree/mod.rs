@@ -9,6 +9,7 @@ mod compactor;
 mod erasure;
 mod hook;
 mod manifest;
+mod patch;
 mod policy;
 mod read;
 mod relocation;
@@ -30,6 +31,7 @@ use machine::{Row, TableId};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use self::hook::Control;
+pub use self::patch::{DamagedState, Patch};
 pub(crate) use self::read::check_cancellation;
 pub(crate) use self::version::Version;
 use super::damage::{classified, guarded, of_io};
@@ -81,6 +83,22 @@ struct Shared {
 impl TreeBackend {
     /// Opens an existing tree.
     pub(super) fn open(directory: &Path, options: DiskOptions) -> Result<TreeBackend, Error> {
+        let mut backend = TreeBackend {
+            shared: Arc::new(Shared::open(directory, options)?),
+            compactors: Vec::new(),
+        };
+        for stage in 0..policy::STAGES {
+            let thread = compactor::spawn(backend.shared.clone(), stage);
+            backend
+                .compactors
+                .push(thread.map_err(|error| classified(directory, false, error.to_string()))?);
+        }
+        Ok(backend)
+    }
+}
+
+impl Shared {
+    fn open(directory: &Path, options: DiskOptions) -> Result<Shared, Error> {
         let (sequence, control) = (
             SequenceNumberCounter::default(),
             Arc::new(Control::new(directory, options.reserve_bytes)),
@@ -101,7 +119,7 @@ impl TreeBackend {
             Ok((tree, version))
         })?;
         version.check_format()?;
-        let shared = Arc::new(Shared {
+        Ok(Shared {
             directory: directory.to_owned(),
             options,
             tree,
@@ -120,31 +138,22 @@ impl TreeBackend {
             changed: Condvar::new(),
             reclaim: Mutex::default(),
             erasure: Mutex::default(),
-        });
-        let mut backend = TreeBackend {
-            shared,
-            compactors: Vec::new(),
-        };
-        for stage in 0..policy::STAGES {
-            let thread = compactor::spawn(backend.shared.clone(), stage);
-            backend
-                .compactors
-                .push(thread.map_err(|error| classified(directory, false, error.to_string()))?);
-        }
-        Ok(backend)
+        })
     }
 }
 
+/// The options of a tree that is only read.
+const FROZEN: DiskOptions = DiskOptions {
+    cache_bytes: 4 << 20,
+    files: 64,
+    reserve_bytes: 0,
+};
+
 /// Opens the tree of a snapshot for sequential reading. No file is changed.
 pub(crate) fn open_frozen(directory: &Path) -> Result<Version, Error> {
-    let options = DiskOptions {
-        cache_bytes: 4 << 20,
-        files: 64,
-        reserve_bytes: 0,
-    };
     let open = || {
         Version::pin(
-            &configure(directory, options, &SequenceNumberCounter::default())?.open()?,
+            &configure(directory, FROZEN, &SequenceNumberCounter::default())?.open()?,
             None,
             0,
         )
@@ -152,6 +161,17 @@ pub(crate) fn open_frozen(directory: &Path) -> Result<Version, Error> {
     let version = guarded(directory, open)?;
     version.check_format()?;
     Ok(version)
+}
+
+/// Like [`open_frozen`], but reads no block, so that a damaged one fails only the reads that need it.
+pub(super) fn open_unread(directory: &Path) -> Result<Version, Error> {
+    // Point reads need the cache, because no filter or index is resident.
+    let options = DiskOptions {
+        cache_bytes: 128 << 20,
+        ..FROZEN
+    };
+    let open = || configure(directory, options, &SequenceNumberCounter::default())?.open();
+    guarded(directory, || Version::pin_unread(&open()?, None))
 }
 
 fn configure(directory: &Path, options: DiskOptions, sequence: &SequenceNumberCounter) -> io::Result<Config> {
@@ -181,7 +201,7 @@ fn resident_bytes(options: DiskOptions) -> u64 {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has another backend")]
-fn lock(path: &Path) -> io::Result<Arc<dyn FileLock>> {
+pub(super) fn lock(path: &Path) -> io::Result<Arc<dyn FileLock>> {
     for _ in 0..LOCK_TICKS {
         match RealDisk.lock(path) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(TICK),

@@ -19,7 +19,7 @@ use crate::state::files::{Origin, StateFile};
 use crate::state::key::{FullKey, parts};
 use crate::state::stored::{Bounds, bounds, to_row};
 use crate::state::throttle::{BACKGROUND_SLOWDOWN, Throttle};
-use crate::state::{Error, Footprint, View, Walk};
+use crate::state::{Error, Footprint, RowRange, View, Walk};
 
 type Entry = lsm_tree::Result<InternalValue>;
 type Visitor<'a> = dyn FnMut(TableId, &[u8], &Row) -> bool + 'a;
@@ -68,7 +68,7 @@ impl Version {
         guarded(&self.directory, || self.entry(key, 0))
     }
 
-    fn row_of(&self, entry: &InternalValue) -> Result<Row, Error> {
+    pub(super) fn row_of(&self, entry: &InternalValue) -> Result<Row, Error> {
         if entry.key.value_type != ValueType::Indirection {
             return to_row(&self.directory, &entry.value);
         }
@@ -99,7 +99,7 @@ impl Version {
     }
 
     /// Returns the newest entry of each key, including tombstones.
-    fn range<'a>(&'a self, bounds: &'a Bounds) -> impl DoubleEndedIterator<Item = Entry> + 'a {
+    pub(super) fn range<'a>(&'a self, bounds: &'a Bounds) -> impl DoubleEndedIterator<Item = Entry> + 'a {
         let runs = self.levels.iter().flatten().filter_map(|run| {
             let mut files = &run[..];
             if let Bound::Included(start) | Bound::Excluded(start) = &bounds.0 {
@@ -215,6 +215,10 @@ impl View for Version {
             throttle.count(row.document.len());
             visit(table, key, row)
         })
+    }
+
+    fn rows_in(&self, range: &RowRange, visit: &mut Visitor<'_>) -> Result<(), Error> {
+        self.visit_all(&mut self.range(&range.bounds()), visit)
     }
 
     fn files(&self) -> Option<Vec<(StateFile, Origin)>> {

@@ -4,8 +4,10 @@
 
 use std::fs::{self, File};
 use std::ops::{Bound, RangeBounds};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
 use lsm_tree::table::{Block, BlockHandle, BlockOffset, DataBlock, IndexBlock, KeyedBlockHandle};
@@ -13,7 +15,8 @@ use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice, Table};
 use parking_lot::Mutex;
 
 use super::version::Descriptors;
-use crate::state::damage::in_file;
+use crate::state::damage::{in_file, is_tree_damage};
+use crate::state::row_range::{RowRange, successor};
 use crate::state::stored::Bounds;
 
 /// The size of the largest block that is read without the block cache. Caching a small one costs more than reading it again.
@@ -150,6 +153,46 @@ impl TableFile {
         Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
     }
 
+    /// Visits the keys of each data block. `visit` gets the range that the block may cover, and no keys if the block or its part
+    /// of the index is unreadable.
+    pub fn survey<E: From<lsm_tree::Error>>(
+        &self,
+        descriptors: &Descriptors,
+        visit: &mut dyn FnMut(RowRange, Option<Vec<Slice>>) -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
+        let (file, table) = (self.open(descriptors)?, &self.table);
+        let mut start = Bytes::copy_from_slice(table.metadata.key_range.min());
+        let mut range_to = |block: &KeyedBlockHandle| {
+            let end = successor(block.end_key());
+            RowRange {
+                start: std::mem::replace(&mut start, end.clone()),
+                end,
+            }
+        };
+        for top in self.blocks(&file, table.regions.tli)? {
+            let blocks = match table.regions.index {
+                Some(_) => readable(|| self.blocks(&file, *top.as_ref()))?,
+                None => Some(vec![top.clone()]),
+            };
+            let Some(blocks) = blocks else {
+                visit(range_to(&top), None)?;
+                continue;
+            };
+            for block in blocks {
+                let keys = readable(|| {
+                    let block = Block::from_file(&file, *block.as_ref(), table.metadata.data_block_compression)?;
+                    let block = DataBlock::new(block);
+                    Ok(block
+                        .iter()
+                        .map(|item| item.materialize(block.as_slice()).key.user_key)
+                        .collect())
+                })?;
+                visit(range_to(&block), keys)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the data block at an offset and of a size from the index.
     fn data_block(&self, descriptors: &Descriptors, (offset, size): (u32, u32)) -> Result<DataBlock> {
         let (offset, id, cache) = (
@@ -237,6 +280,16 @@ impl TableFile {
                 Ok(next.filter(|entry| *entry.key.user_key == *key))
             }
         }
+    }
+}
+
+/// Returns `None` if a block is damaged or lost.
+fn readable<T>(read: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+    match catch_unwind(AssertUnwindSafe(read)) {
+        Ok(Ok(value)) => Ok(Some(value)),
+        Ok(Err(lsm_tree::Error::Io(error))) if environment::is_device_error(&error) => Ok(None),
+        Ok(Err(error)) if !is_tree_damage(&error) => Err(error),
+        Ok(Err(_)) | Err(_) => Ok(None),
     }
 }
 

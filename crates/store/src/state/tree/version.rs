@@ -102,6 +102,20 @@ impl Version {
         previous: Option<&Version>,
         resident_bytes: u64,
     ) -> lsm_tree::Result<Version> {
+        let mut version = Version::pin_unread(tree, previous)?;
+        version.load_resident(resident_bytes)?;
+        version.marker = version
+            .entry(&FORMAT_KEY, 0)?
+            .ok_or_else(|| corrupt("it has no format marker"))?
+            .value;
+        version.base_size = version
+            .entry(&FORMAT_KEY, super::policy::BASE)?
+            .and_then(|it| Tally::of(&it.value).live());
+        Ok(version)
+    }
+
+    /// Like [`Version::pin`], but reads no block, not even that of the format marker.
+    pub(super) fn pin_unread(tree: &AnyTree, previous: Option<&Version>) -> lsm_tree::Result<Version> {
         let (current, mut metadata) = loop {
             let (current, (number, files)) = (tree.current_version(), manifest::of(tree)?);
             if number == current.id() {
@@ -148,14 +162,6 @@ impl Version {
             lock: previous.and_then(|previous| previous.lock.clone()),
         };
         version.count_references()?;
-        version.load_resident(resident_bytes)?;
-        version.marker = version
-            .entry(&FORMAT_KEY, 0)?
-            .ok_or_else(|| corrupt("it has no format marker"))?
-            .value;
-        version.base_size = version
-            .entry(&FORMAT_KEY, super::policy::BASE)?
-            .and_then(|it| Tally::of(&it.value).live());
         Ok(version)
     }
 
