@@ -21,6 +21,9 @@ const DOWNLOAD_ROUNDS_MAX: u32 = 1200;
 /// The number of rounds for which a compaction must lack space before the only voter gives up its second copy.
 const STARVED_ROUNDS_MIN: u32 = 6;
 
+/// The number of rounds between two checks of a snapshot's segments, which may be many.
+const SURVEY_ROUNDS: u32 = 10;
+
 /// Monitors free disk space, and purges the log when space is low.
 pub async fn run(
     mut watch: StateWatch,
@@ -31,6 +34,7 @@ pub async fn run(
 ) {
     watch.report_rounds("disk monitor");
     let (mut rounds_since_download, mut starved_rounds, mut has_discarded) = (0, 0_u32, false);
+    let mut rounds = 0_u32;
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let is_alone = watch.catalog().voters.len() <= 1;
         let free = maintenance.lifecycle().free_bytes();
@@ -67,6 +71,8 @@ pub async fn run(
             .jobs()
             .observe_compactions(&compactions.unwrap_or_default(), watch.now());
         maintenance.look_for_copied_files();
+        rounds = rounds.wrapping_add(1);
+        check_segments(&maintenance, &disk_space, rounds);
         if let Err(error) = maintenance.snapshot_store().release_unused() {
             warn!(%error, "cannot delete the files of an old snapshot");
         }
@@ -89,6 +95,19 @@ pub async fn run(
             let through = newest.saturating_sub(log_keep_entries);
             group.purge(Index(through)).await;
         }
+    }
+}
+
+/// Checks the segments of the second copy. A full disk gives them up, so that a trim frees its space at once. Blocks.
+fn check_segments(maintenance: &Maintenance, disk_space: &DiskSpace, rounds: u32) {
+    let snapshot_store = maintenance.snapshot_store();
+    if disk_space.is_low()
+        && let Err(error) = snapshot_store.release_segments(None)
+    {
+        warn!(%error, "cannot delete a snapshot's links to stream segments");
+    }
+    if rounds.is_multiple_of(SURVEY_ROUNDS) {
+        snapshot_store.survey_segments();
     }
 }
 
@@ -135,7 +154,8 @@ fn working_space(maintenance: &Maintenance, usage: Usage, is_alone: bool, disk_s
         0
     };
     // The output of a running compaction, and files that only old snapshots retain, already occupy a part of that space.
-    (peak_bytes(usage, is_alone) + deletion_bytes).saturating_sub(disk_usage(&directories))
+    (peak_bytes(usage, is_alone || maintenance.snapshot_store().lacks_links()) + deletion_bytes)
+        .saturating_sub(disk_usage(&directories))
 }
 
 /// Returns an upper bound on the [`working_space`] of a state that has not been converted yet. Blocks.
@@ -151,8 +171,8 @@ fn space_after_conversion(maintenance: &Maintenance, disk_space: &DiskSpace, is_
 }
 
 /// Returns the most space that the state and its snapshots need at once.
-fn peak_bytes(usage: Usage, is_alone: bool) -> u64 {
-    if !is_alone {
+fn peak_bytes(usage: Usage, snapshots_are_copies: bool) -> u64 {
+    if !snapshots_are_copies {
         return usage.stored_bytes + usage.working_bytes;
     }
     // A compaction rewrites large rows a few files at a time, but their new copy must be complete before the old one is deleted.

@@ -58,7 +58,8 @@ pub async fn run(
         let is_alone = catalog.voters.len() <= 1;
         disk_space.record_blocked_work(blocked_work(&maintenance, &disk_space, is_alone));
         // Links cost nothing. But a member that downloads a large snapshot needs the log after it for longer.
-        let is_cheap = !is_alone && snapshot_store.newest_files().is_some() && !maintenance.has_recipient();
+        let is_linked = !is_alone && !snapshot_store.lacks_links() && snapshot_store.newest_files().is_some();
+        let is_cheap = is_linked && !maintenance.has_recipient();
         let cost_bytes = if is_cheap { 0 } else { snapshot_bytes };
         let set = catalog.setting(Setting::SnapshotLogBytes);
         let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), cost_bytes);
@@ -71,7 +72,7 @@ pub async fn run(
             || retains_garbage(&maintenance, &disk_space, watch.now() - quiet_since >= QUIET_AFTER);
         let is_due = staggered_bytes >= interval_bytes && !is_postponed
             || frees_space
-            || is_alone && has_wrong_kind(&maintenance, &disk_space);
+            || is_alone && (snapshot_store.lacks_segments() || has_wrong_kind(&maintenance, &disk_space));
         if !is_due || !backoff.allows(watch.now(), disk_space.snapshot_budget()) {
             continue;
         }
@@ -145,7 +146,8 @@ fn blocked_work(maintenance: &Maintenance, disk_space: &DiskSpace, is_alone: boo
         .snapshot_store()
         .newest_files()
         .is_some_and(|newest| !newest.list.is_copy);
-    if is_alone && is_shared && !has_wrong_kind(maintenance, disk_space) {
+    let is_incomplete = maintenance.snapshot_store().lacks_segments() && disk_space.lacks_snapshot_space();
+    if is_alone && (is_incomplete || is_shared && !has_wrong_kind(maintenance, disk_space)) {
         return Some("a second copy of its rows, so it cannot repair damage to them".to_owned());
     }
     let usage = maintenance.usage().filter(|_| disk_space.is_low())?;

@@ -9,7 +9,7 @@ use machine::Index;
 use parking_lot::Mutex;
 use store::snapshot::{Error, FileList, Header, Reader, RowExport};
 use store::state::View;
-use store::state::files::{Origin, StateFile};
+use store::state::files::{Origin, StateFile, identity, try_link};
 use tracing::warn;
 
 use super::{SnapshotStore, StorageProblem};
@@ -28,6 +28,11 @@ pub struct FileSnapshot {
 impl FileSnapshot {
     pub fn path_of(&self, file: &StateFile) -> PathBuf {
         self.list.directory(&self.path).join(&file.name)
+    }
+
+    /// Returns the directory of the stream segments that the snapshot owns.
+    pub(super) fn segments_directory(&self) -> PathBuf {
+        self.list.directory(&self.path).join(super::segments::DIRECTORY)
     }
 
     fn paths(&self) -> BTreeMap<(u64, u128), PathBuf> {
@@ -84,6 +89,10 @@ impl FileSnapshots {
         let snapshot = Arc::new(snapshot);
         self.all.push(Arc::downgrade(&snapshot));
         self.listed.insert(snapshot.header.index, snapshot);
+    }
+
+    pub(super) fn listed(&self) -> Vec<Arc<FileSnapshot>> {
+        self.listed.values().cloned().collect()
     }
 
     pub(super) fn forget(&mut self, index: Index) {
@@ -257,6 +266,39 @@ impl SnapshotStore {
         }
     }
 
+    /// Returns whether the last attempt to create a snapshot has found that the file system has no hard links.
+    pub fn lacks_links(&self) -> bool {
+        self.0.lacks_links.load(Ordering::Relaxed)
+    }
+
+    /// Probes for hard links at the unused path `probe`. Without them, all files are copied, which must fit in the budget.
+    fn require_space_without_links(&self, probe: &Path, sources: &Sources) -> Result<(), Error> {
+        let failed = |source| Error::Disk {
+            path: probe.to_owned(),
+            source,
+        };
+        let Some((_, Origin::Link(from))) = sources.iter().find(|(_, origin)| matches!(origin, Origin::Link(_))) else {
+            return Ok(());
+        };
+        match try_link(from, probe) {
+            Ok(true) => return self.0.disk.remove_file(probe).map_err(failed),
+            Ok(false) => self.0.lacks_links.store(true, Ordering::Relaxed),
+            // The creation reports the cause, which may be damage.
+            Err(_) => return Ok(()),
+        }
+        let needed: u64 = sources.iter().map(|(file, _)| file.bytes).sum();
+        if needed > self.budget() {
+            self.retain_newest(1)?;
+        }
+        let budget = self.budget();
+        if needed > budget {
+            let reason =
+                format!("without hard links, a snapshot needs {needed} bytes, but only {budget} are not reserved");
+            return Err(failed(std::io::Error::new(std::io::ErrorKind::StorageFull, reason)));
+        }
+        Ok(())
+    }
+
     fn place(
         &self,
         header: &Header,
@@ -266,9 +308,11 @@ impl SnapshotStore {
     ) -> Result<u64, Error> {
         let (disk, snapshots) = (&*self.0.disk, &self.0.snapshots);
         let unfinished = snapshots.path_unfinished(header.index);
+        self.require_space_without_links(&unfinished, sources)?;
         let created = FileList::create(disk, &unfinished, header, sources, is_copy);
         let list = created
             .and_then(|list| verify(&unfinished, &list).map(|()| list))
+            .and_then(|list| self.own_segments(&unfinished, &list, header).map(|()| list))
             .inspect_err(|_| {
                 // The next start deletes whatever remains.
                 disk.remove_file(&unfinished).ok();
@@ -336,24 +380,21 @@ impl SnapshotStore {
         files
             .filter(|file| seen.insert(file.contents()))
             .map(|file| file.bytes)
-            .sum()
+            .fold(self.trimmed_bytes(), u64::saturating_add)
     }
 
-    /// Verifies a snapshot. Files in `verified` are only required to exist, and the others are added to it.
-    pub(super) fn check_one(&self, index: Index, verified: &mut BTreeSet<(bool, u128)>) -> Result<(), Error> {
+    /// Verifies a snapshot. Skips the files whose identities and hashes are in `verified`, and adds the others to it.
+    pub(super) fn check_one(&self, index: Index, verified: &mut BTreeSet<((u64, u64), u128)>) -> Result<(), Error> {
         let (disk, path) = (&*self.0.disk, self.0.snapshots.path(index));
         let Some(snapshot) = self.files(index) else {
             return self.0.snapshots.check(index);
         };
         Reader::open_uncached(disk, &path)?;
-        let key = |file: &StateFile| (snapshot.list.is_copy, file.hash);
-        snapshot.list.verify(&path, |file| {
-            !verified.contains(&key(file)) || !disk.exists(&snapshot.path_of(file)).unwrap_or(false)
-        })?;
-        // Two copies of a file can have different disk blocks.
-        if !snapshot.list.is_copy {
-            verified.extend(snapshot.list.files.iter().map(key));
-        }
+        let key = |file: &StateFile| Some((identity(&snapshot.path_of(file))?, file.hash));
+        snapshot
+            .list
+            .verify(&path, |file| key(file).is_none_or(|key| !verified.contains(&key)))?;
+        verified.extend(snapshot.list.files.iter().filter_map(key));
         Ok(())
     }
 

@@ -1,19 +1,21 @@
 //! This node's snapshots. They are created from checkpoints, retained for lagging nodes, and read in chunks.
 
 mod files;
+mod segments;
 
 pub use files::Compaction;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use environment::Disk;
 use machine::{ClusterId, GroupId, Index, Offset, SnapshotFile, SnapshotListing, StateError};
 use parking_lot::Mutex;
 use store::format;
 use store::snapshot::{self, Error, Header, SNAPSHOT_FILE, STREAMS_DIRECTORY, Snapshots};
+use store::state::files::{Origin, StateFile};
 use store::state::{self, View};
 use store::streams::{self, KnownDigests};
 use tracing::{info, warn};
@@ -129,6 +131,9 @@ struct Shared {
     /// The size of the log entries that a new snapshot would allow to be purged.
     purgeable_bytes: AtomicU64,
     files: Mutex<FileSnapshots>,
+    segments: Mutex<Option<segments::Survey>>,
+    /// Whether the file system has refused a hard link, so that every snapshot is a copy.
+    lacks_links: AtomicBool,
 }
 
 impl SnapshotStore {
@@ -160,6 +165,8 @@ impl SnapshotStore {
             compaction: Mutex::default(),
             purgeable_bytes: AtomicU64::new(0),
             files: Mutex::default(),
+            segments: Mutex::default(),
+            lacks_links: AtomicBool::new(false),
         }));
         store.load_files()?;
         Ok(store)
@@ -298,6 +305,9 @@ impl SnapshotStore {
         let header = Arc::new(header);
         *shared.newest.lock() = Some(header.clone());
         self.retain_newest(SNAPSHOTS_RETAINED)?;
+        // The snapshot may have replaced one at the same index.
+        self.0.segments.lock().take();
+        self.release_segments(Some(header.index)).map_err(failed)?;
         Ok(header)
     }
 
@@ -369,15 +379,21 @@ impl SnapshotStore {
         }
     }
 
-    /// Verifies every snapshot, and deletes corrupt ones other than the newest. This call blocks.
+    /// Verifies every snapshot, and deletes corrupt ones other than the newest. Skips the files of `state`, which the caller
+    /// has just verified. This call blocks.
     ///
     /// # Errors
     /// Fails if the newest snapshot is corrupt, or on an I/O error.
-    pub fn check(&self, removed: &mut Vec<Index>) -> Result<(), Error> {
+    pub fn check(&self, state: Option<&dyn View>, removed: &mut Vec<Index>) -> Result<(), Error> {
         // The lock prevents snapshots from being created or retired during the check.
         let _guard = self.0.making.lock();
         let newest = self.newest().map(|header| header.index);
-        let (mut problem, mut verified) = (Ok(()), BTreeSet::new());
+        let key = |(file, origin): (StateFile, Origin)| match origin {
+            Origin::Link(path) => Some((state::files::identity(&path)?, file.hash)),
+            Origin::Copy(_) | Origin::Memory(_) => None,
+        };
+        let mut verified = BTreeSet::from_iter(state.and_then(View::files).into_iter().flatten().filter_map(key));
+        let mut problem = Ok(());
         for index in self.0.snapshots.list()?.into_iter().rev() {
             match self.check_one(index, &mut verified) {
                 Ok(()) => {}
