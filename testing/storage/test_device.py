@@ -1,7 +1,9 @@
 """Makes the reads of one block, or of a whole device, fail."""
 
 import os
+import re
 import unittest
+from pathlib import Path
 
 from model import Model
 from node import Node, Rejected, Workspace
@@ -28,6 +30,18 @@ class Device(unittest.TestCase):
 
     def findings(self):
         return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
+
+    def test_scrub_reads_the_device(self):
+        def fetched():
+            return int(re.search(r"read_bytes: (\d+)", Path(f"/proc/{self.node.process.pid}/io").read_text())[1])
+
+        # A file system in memory has no device.
+        if os.major(self.node.data.stat().st_dev) == 0:
+            self.skipTest("TMPDIR is not on a block device")
+        self.node.verify()
+        before = fetched()
+        self.node.verify()
+        self.assertGreater(fetched() - before, 4 << 20)
 
     def test_lost_block_is_repaired(self):
         self.start()

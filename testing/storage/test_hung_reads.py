@@ -3,6 +3,7 @@
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+from clock import Clock
 from harness.cluster import ROOT
 from model import Model
 from node import Node, Workspace
@@ -41,6 +42,21 @@ class HungReads(unittest.TestCase):
         self.flag.unlink()
         self.node.until("the recovery", lambda: "evidence_missing" not in self.findings(), interval=0.5)
         self.node.verify()
+
+    def test_hung_scrub_is_reported(self):
+        Model().churn(self.node)
+        self.node.verify()
+        clock, variables = Clock(self.workspace), self.hanging("snapshot")
+        preloaded = f"{variables['LD_PRELOAD']} {clock.variables['LD_PRELOAD']}"
+        self.node.start(variables={**variables, **clock.variables, "LD_PRELOAD": preloaded})
+        self.node.await_scrub()
+        self.flag.touch()
+        clock.advance(61)
+        self.node.until("the blocked scrub", self.flag.read_text)
+        clock.advance(5)
+        self.node.until("the finding", lambda: "task_failing" in self.findings(), interval=0.5)
+        self.flag.unlink()
+        self.node.until("the recovery", lambda: "task_failing" not in self.findings(), interval=0.5)
 
     def test_promotion_waits_for_row_check(self):
         model = Model()

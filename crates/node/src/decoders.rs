@@ -7,6 +7,7 @@ use machine::{
     Decision, Entry, FaultTolerance, PlanMembers, Reply, RequestView, RequestWithCaller, RequestsBy, TimedReply,
 };
 
+use crate::partial_repair::messages as repair;
 use crate::peer::empty_node::EmptyNode;
 use crate::peer::frames::{self, Hello, Welcome};
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed};
@@ -41,6 +42,8 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<LogEnd>(bytes);
     round_trip::<Report>(bytes);
     round_trip::<ReportRequest>(bytes);
+    round_trip::<repair::Request>(bytes);
+    round_trip::<repair::Page>(bytes);
     round_trip::<promotion::Candidacy>(bytes);
     round_trip::<promotion::Outcome>(bytes);
     round_trip::<promotion::PromiseRequest>(bytes);

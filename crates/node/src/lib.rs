@@ -14,6 +14,7 @@
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
 //! | `apps`, `backup`, `calls`, `health`, `kafka`, `maintenance`, `members`, `migration`, `security`, `standby`, `streams`, `tables`, `tiering` | Each feature's tasks |
+//! | `partial_repair` | The repair of single files, and the rows and segments that it reads from other members |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
@@ -37,6 +38,7 @@ mod maintenance;
 mod members;
 mod metrics;
 mod migration;
+mod partial_repair;
 mod peer;
 mod pipeline;
 mod raft;
@@ -55,6 +57,7 @@ mod topology;
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
 pub use erasure::ERASED_FILE;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError, Wait};
+pub use lifecycle::offline_repair::{awaits_repair, repair_offline};
 pub use lifecycle::restore::{
     RESTORE_STAGING, RestoreError, RestoreEvent, RestoreOptions, Restored, backup_catalog, restore,
 };

@@ -106,6 +106,8 @@ pub enum Kind {
     StandbyPromote = 48,
     /// Tells a node that a promotion has removed it, as a call or in response to its hello.
     Superseded = 49,
+    /// A request for the rows or the stream segment that a damaged file had. Releases up to 0.4.0 close the connection.
+    RepairRead = 50,
     /// A successful response. In response to a hello, it contains an [`EmptyNode`].
     Response = 100,
     /// An error response, whose body is the message.
@@ -153,6 +155,7 @@ impl Kind {
         Kind::StandbyAttempt,
         Kind::StandbyPromote,
         Kind::Superseded,
+        Kind::RepairRead,
         Kind::Response,
         Kind::Failed,
     ];

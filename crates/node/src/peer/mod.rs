@@ -116,20 +116,7 @@ impl Peers {
     /// Returns an error message if a certificate with `names` does not match the given node name and peer address. A
     /// node's certificate must contain the node's name, or else its host and no member's name.
     pub fn certificate_mismatch(&self, name: &str, address: &str, names: &[String]) -> Option<String> {
-        let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let catalog = self.applied_state.catalog();
-        let names_a_member = catalog.cluster.nodes.values().any(|member| has(&member.name));
-        let host = host.trim_matches(['[', ']']);
-        let has_host = names.iter().any(|known| environment::matches_host(known, host));
-        let is_match = has(name) || (has_host && !names_a_member);
-        (!is_match).then(|| {
-            let names = names.join(", ");
-            format!(
-                "{name:?} connected from {address:?} with a certificate for {names}: give each node a separate \
-                     certificate for its name and host (seachange cert create-node)"
-            )
-        })
+        certificate_mismatch(&self.applied_state.catalog(), name, address, names)
     }
 
     /// Returns the highest level that this node's binary supports.
@@ -290,6 +277,40 @@ impl Peers {
         }
         Ok(stream)
     }
+}
+
+/// See [`Peers::certificate_mismatch`].
+pub fn certificate_mismatch(catalog: &machine::Catalog, name: &str, address: &str, names: &[String]) -> Option<String> {
+    let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let names_a_member = catalog.cluster.nodes.values().any(|member| has(&member.name));
+    let host = host.trim_matches(['[', ']']);
+    let has_host = names.iter().any(|known| environment::matches_host(known, host));
+    let is_match = has(name) || (has_host && !names_a_member);
+    (!is_match).then(|| {
+        let names = names.join(", ");
+        format!(
+            "{name:?} connected from {address:?} with a certificate for {names}: give each node a separate \
+                     certificate for its name and host (seachange cert create-node)"
+        )
+    })
+}
+
+/// Like [`connect`], but also returns the connection to a starting node, which may serve [`frames::Kind::RepairRead`].
+pub async fn connect_for_repair(
+    environment: &Environment,
+    address: &str,
+    hello: &Hello,
+) -> io::Result<Box<dyn Stream>> {
+    let connecting = async {
+        let mut stream = environment.network.connect(address).await?;
+        match frames::handshake(&mut stream, hello).await {
+            Err(error) if !frames::Starting::is_cause_of(&error) => Err(error),
+            Ok(_) | Err(_) => Ok(stream),
+        }
+    };
+    let connected = timeout(environment, PEER_CONNECT_TIMEOUT + PEER_HELLO_TIMEOUT, connecting).await;
+    connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 /// Connects to `address` and performs the handshake.

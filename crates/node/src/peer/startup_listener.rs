@@ -1,5 +1,5 @@
 //! A temporary listener for the peer port of a starting node. It rejects all connections. On a node without data, it also
-//! reports that node's status, and records the members that call.
+//! reports that node's status, and records the members that call. A node that awaits a repair still serves its intact data.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -8,8 +8,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use environment::channel::Semaphore;
-use environment::{Environment, Listener, Stream, timeout};
+use environment::{BoxFuture, Environment, Listener, Stream, timeout};
 use futures::future::{Either, select};
 use machine::limits::{ADDRESS_BYTES_MAX, NODES_MAX};
 use machine::log::codec::Codec;
@@ -19,10 +20,18 @@ use parking_lot::Mutex;
 use super::empty_node::{EMPTY_CALLER, EmptyNode};
 use super::frames::{self, Frame, Hello, Kind, Starting};
 use super::handshake::read_hello;
-use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
+use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT};
 
 /// Delay after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The service of a node that waits for its own repair.
+pub trait RepairReads: Send + Sync {
+    /// Returns whether a caller is a member. `names` are those of its certificate.
+    fn admits(&self, hello: &Hello, names: Option<&[String]>) -> bool;
+    /// Responds to a [`Kind::RepairRead`].
+    fn read(&self, request: Bytes) -> BoxFuture<'_, Result<Vec<u8>, String>>;
+}
 
 /// Occupies the peer port while a starting node calls other nodes.
 #[derive(Clone)]
@@ -32,6 +41,7 @@ pub struct StartupListener {
     status: Arc<Mutex<Option<EmptyNode>>>,
     /// The peer addresses of the members of any cluster that have called.
     member_callers: Arc<Mutex<BTreeSet<String>>>,
+    repair_reads: Option<Arc<dyn RepairReads>>,
 }
 
 impl StartupListener {
@@ -41,7 +51,13 @@ impl StartupListener {
             environment: environment.clone(),
             status: Arc::default(),
             member_callers: Arc::default(),
+            repair_reads: None,
         }
+    }
+
+    /// Keeps the connections of members open after the refusal, for `repair_reads`.
+    pub fn serving(self, repair_reads: Option<Arc<dyn RepairReads>>) -> StartupListener {
+        StartupListener { repair_reads, ..self }
     }
 
     /// Creates the listener for a node without data.
@@ -98,22 +114,49 @@ impl StartupListener {
             let this = self.clone();
             self.environment.spawn("caller refused", async move {
                 // Ignore errors, because the caller will retry.
-                timeout(&this.environment, PEER_HELLO_TIMEOUT, this.refuse_one(stream))
-                    .await
-                    .ok();
+                if let Ok(Ok(Some(stream))) =
+                    timeout(&this.environment, PEER_HELLO_TIMEOUT, this.refuse_one(stream)).await
+                {
+                    this.serve_repair(stream).await;
+                }
                 drop(permit);
             });
         }
     }
 
-    async fn refuse_one(&self, stream: Box<dyn Stream>) -> io::Result<()> {
-        let (mut stream, _) = self.environment.network.welcome(stream).await?;
+    /// Returns the connection if the caller may send repair reads.
+    async fn refuse_one(&self, stream: Box<dyn Stream>) -> io::Result<Option<Box<dyn Stream>>> {
+        let (mut stream, names) = self.environment.network.welcome(stream).await?;
         let hello = read_hello(&mut stream).await?;
         self.record_member(&hello);
         let status = self.status.lock().clone();
         match status.filter(|_| hello.peer_address == EMPTY_CALLER) {
-            Some(status) => frames::write(&mut stream, &Frame::new(Kind::Response, 0, status.to_bytes())).await,
-            None => frames::write(&mut stream, &Starting::refusal()).await,
+            Some(status) => frames::write(&mut stream, &Frame::new(Kind::Response, 0, status.to_bytes())).await?,
+            None => frames::write(&mut stream, &Starting::refusal()).await?,
+        }
+        let is_admitted = self
+            .repair_reads
+            .as_ref()
+            .is_some_and(|it| it.admits(&hello, names.as_deref()));
+        Ok(is_admitted.then_some(stream))
+    }
+
+    async fn serve_repair(&self, mut stream: Box<dyn Stream>) -> Option<()> {
+        let reads = self.repair_reads.as_ref()?;
+        loop {
+            let request = super::idle::read_frame(&self.environment, &mut stream, SNAPSHOT_CHUNK_TIMEOUT).await;
+            let request = request.ok()?.ok()?.filter(|frame| frame.kind == Kind::RepairRead)?;
+            let response = match reads.read(request.body).await {
+                Ok(body) => Frame::new(Kind::Response, request.id, body),
+                Err(reason) => Frame::new(Kind::Failed, request.id, reason),
+            };
+            let written = timeout(
+                &self.environment,
+                SNAPSHOT_CREATE_TIMEOUT,
+                frames::write(&mut stream, &response),
+            )
+            .await;
+            written.ok()?.ok()?;
         }
     }
 

@@ -13,11 +13,10 @@ use store::snapshot::{Header, Reader, Snapshots};
 use store::state::{self, Backend, MemoryBackend, State};
 
 use super::overlay_disk::OverlayDisk;
-use super::player::{Player, Skips};
+use super::player::{self, Player};
 use super::proof::Witnesses;
 use super::{Error, Proof, Replay, Source, Witness};
-use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
-use crate::raft::Committed;
+use crate::limits::{REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
 use crate::state::lifecycle::Lifecycle;
 use crate::storage::repair::OpenBackend;
 
@@ -208,33 +207,13 @@ impl Archive {
         let player = Player::with_state(registry, state)?;
         let mut replay = Replay::of(self.log.clone(), player, last, self.witnesses.clone());
         replay.source = self.source;
-        replay.player.skip(self.skips(start, self.committed().max(last))?);
+        replay
+            .player
+            .skip(player::skips(&self.log, start, self.committed().max(last))?);
         if start > Index(0) {
             replay.prove_start(&self.files.path(start))?;
         }
         Ok(replay)
-    }
-
-    /// Collects all skip decisions up to `committed`. A decision follows its entry, and may be after the last entry to
-    /// replay.
-    fn skips(&self, start: Index, committed: Index) -> Result<Skips, Error> {
-        let mut skips = Skips::new();
-        let mut next = start.next();
-        while next <= committed {
-            let records = self.log.read(next, committed.next(), APPEND_BYTES_MAX)?;
-            let Some(last) = records.last().map(|record| record.index) else {
-                break;
-            };
-            next = last.next();
-            for record in records {
-                // Ignore a record that cannot be decoded. The replay reports it if it reaches that entry.
-                let decided = Committed::read(record).ok();
-                if let Some((by, skip)) = decided.and_then(|entry| Some((entry.index, entry.skip()?))) {
-                    skips.entry(skip.entry).or_insert((by, skip));
-                }
-            }
-        }
-        Ok(skips)
     }
 
     fn load(&self, start: Index) -> Result<Arc<dyn Backend>, Error> {

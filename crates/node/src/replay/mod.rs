@@ -9,7 +9,7 @@ mod copy;
 mod difference_checker;
 mod error;
 mod lost;
-mod overlay_disk;
+pub(crate) mod overlay_disk;
 pub(crate) mod player;
 mod proof;
 mod recording;

@@ -8,11 +8,14 @@ use machine::{
     SkipEntry, StateError, Stop, TRANSFORM, World,
 };
 use store::EntryTxn;
+use store::log::{self, Log};
 use store::state::{Backend, MemoryBackend, State, Write};
 use store::streams::Streams;
 
-use super::{Candidate, Error};
-use crate::limits::REPLAY_LOAD_ROWS;
+use super::candidate::Candidate;
+use super::error::Error;
+use crate::limits::{APPEND_BYTES_MAX, REPLAY_LOAD_ROWS};
+use crate::raft::{self, Committed, CommittedPayload};
 
 /// A state machine outside a node, with everything that it needs to apply entries.
 pub(crate) struct Player {
@@ -31,6 +34,28 @@ pub(crate) type Skips = BTreeMap<Index, (Index, SkipEntry)>;
 
 /// An entry's output, and its events with their streams.
 pub(crate) type Played = (Output, Vec<(String, Event)>);
+
+/// Collects the skip decisions after `start`, up to `committed`. A decision follows its entry, and may be after the last entry to
+/// replay.
+pub(crate) fn skips(log: &Log, start: Index, committed: Index) -> Result<Skips, log::Error> {
+    let mut skips = Skips::new();
+    let mut next = start.next();
+    while next <= committed {
+        let records = log.read(next, committed.next(), APPEND_BYTES_MAX)?;
+        let Some(last) = records.last().map(|record| record.index) else {
+            break;
+        };
+        next = last.next();
+        for record in records {
+            // Ignore a record that cannot be decoded. The replay reports it if it reaches that entry.
+            let decided = Committed::read(record).ok();
+            if let Some((by, skip)) = decided.and_then(|entry| Some((entry.index, entry.skip()?))) {
+                skips.entry(skip.entry).or_insert((by, skip));
+            }
+        }
+    }
+    Ok(skips)
+}
 
 impl Player {
     /// Creates a player by loading the state machine from `state`.
@@ -81,6 +106,19 @@ impl Player {
     /// Sets the entries to skip.
     pub fn skip(&mut self, skips: Skips) {
         self.skips = Arc::new(skips);
+    }
+
+    /// Applies any record of the log, and discards its output.
+    pub fn apply_committed(&mut self, committed: Committed) -> Result<(), Error> {
+        match committed.payload {
+            CommittedPayload::Blank => self.machine.apply_blank(committed.index),
+            CommittedPayload::Members(membership) => {
+                let (voters, learners) = raft::members(&membership);
+                self.machine.apply_members(committed.index, voters, learners);
+            }
+            CommittedPayload::Machine(payload) => drop(self.apply(committed.index, &payload)?),
+        }
+        Ok(())
     }
 
     /// Applies an entry. If the state machine parks, prepares the required code and tries once more.

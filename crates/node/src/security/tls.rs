@@ -50,7 +50,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer) {
 
 /// Applies the cluster's settings to this node's connections. Warns once per change if the node cannot comply, as when a restored
 /// cluster is started without a certificate.
-fn enforce(environment: &Environment, catalog: &machine::Catalog, previous: &mut Security) {
+pub(crate) fn enforce(environment: &Environment, catalog: &machine::Catalog, previous: &mut Security) {
     let security = &catalog.cluster.security;
     let (network, settings) = (&environment.network, as_network(security));
     network.secure(&environment::Security {

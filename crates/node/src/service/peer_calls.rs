@@ -15,6 +15,7 @@ use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
 use crate::members::probes::{fault_tolerance, reaches};
+use crate::partial_repair::Provider;
 use crate::peer::frames::CallFailure;
 use crate::peer::frames::Kind;
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
@@ -48,6 +49,7 @@ pub struct PeerCallHandler {
     pub vitals: Arc<Vitals>,
     pub promoter: Promoter,
     pub loss_bound: LossBound,
+    pub provider: Provider,
 }
 
 impl PeerCallHandler {
@@ -105,6 +107,7 @@ impl PeerCallHandler {
             Kind::SnapshotHeader | Kind::SnapshotFiles => self.snapshot_for(caller, kind, &body).await,
             Kind::SnapshotRead | Kind::SnapshotFileRead => self.read_snapshot_chunk(caller, kind, &body).await,
             Kind::SnapshotDamaged => self.verify_files().await,
+            Kind::RepairRead => self.provider.read(body).await.map_err(CallFailure::new),
             Kind::StandbyLease => self.loss_bound.lend(&body).await,
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),

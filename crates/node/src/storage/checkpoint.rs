@@ -90,7 +90,8 @@ pub fn load_sums(state: &dyn StateRead) -> Result<RowSums, StateError> {
     Ok(sums)
 }
 
-fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
+/// Returns the stored checksum of the state machine's internal rows.
+pub fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
     let row = rows.get(NODE_TABLE, SUMS_KEY)?;
     row.map(|row| u128::from_bytes(&row.document))
         .transpose()

@@ -234,7 +234,8 @@ impl DiskSpace {
             Purpose::Normal if free < reserve => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, and {reserve} are reserved: writes resume \
                  automatically once the node has reclaimed space; if this persists, free some disk space; until then \
-                 you can still abort or revert a change, trim a stream or, from level 4, delete rows"
+                 you can still abort or revert a change, trim a stream or, from level 4, delete rows \
+                 in requests of at most 64 KiB"
             ))),
             Purpose::MayUseReserve if free < self.hard_minimum() => Err(SubmitError::DiskFull(format!(
                 "{free} bytes are free on the leader's disk, but even a request that frees space or ends a \
@@ -273,7 +274,8 @@ impl DiskSpace {
             ))),
             (Some((_, names)), Purpose::Normal) => Err(SubmitError::DiskFull(format!(
                 "no quorum has more disk space than its reserve: free some on {names}, and writes resume automatically; \
-                 until then you can still abort or revert a change, trim a stream or, from level 4, delete rows"
+                 until then you can still abort or revert a change, trim a stream or, from level 4, delete rows \
+                 in requests of at most 64 KiB"
             ))),
             (Some(_), Purpose::MayUseReserve) | (None, _) => Ok(()),
         }

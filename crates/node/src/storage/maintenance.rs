@@ -477,9 +477,10 @@ impl Maintenance {
 
     async fn check_snapshots(&self, repairs: &mut Vec<String>) -> Result<(), StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
+        let state = self.usage().and(self.backend()).map(|backend| backend.view());
         let check = move || {
             let mut removed = Vec::new();
-            Ok((snapshot_store.check(&mut removed), removed))
+            Ok((snapshot_store.check(state.as_deref(), &mut removed), removed))
         };
         let (checked, removed) = self.work("snapshot check", check).await?;
         repairs.extend(
@@ -497,15 +498,27 @@ impl Maintenance {
     pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, StorageError> {
         let _request = self.download_request();
         let snapshot_store = self.0.snapshot_store.clone();
-        self.work("snapshot read", move || snapshot_store.read(&request)).await
+        self.scrub_after_device_error(self.work("snapshot read", move || snapshot_store.read(&request)).await)
+            .await
     }
 
     /// Like [`Maintenance::read`], for a file of a file snapshot.
     pub(crate) async fn read_file(&self, request: FileRequest) -> Result<Vec<u8>, StorageError> {
         let _request = self.download_request();
         let snapshot_store = self.0.snapshot_store.clone();
-        self.work("snapshot read", move || snapshot_store.read_file(request))
-            .await
+        self.scrub_after_device_error(
+            self.work("snapshot read", move || snapshot_store.read_file(request))
+                .await,
+        )
+        .await
+    }
+
+    /// Runs a scrub if a read for another node has failed with `EIO`, because that node would otherwise retry until the next one.
+    async fn scrub_after_device_error<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
+        if matches!(&read, Err(StorageError::File { error, .. }) if environment::is_device_error(error)) {
+            self.scan_to(Depth::Files).await.ok();
+        }
+        read
     }
 
     /// Like [`Maintenance::read`], but for a client, to which any failure means that the snapshot is gone.
@@ -574,6 +587,7 @@ impl Maintenance {
                 self.discard_download();
             }
             Ok(header) => shared.lifecycle.install(header.index),
+            Err(error @ RepairError::NoSpaceBeside) => shared.lifecycle.replace_data(&error.to_string()),
             Err(RepairError::Conflict(reason)) => shared.lifecycle.conflict(&reason),
             Err(error) => {
                 warn!(

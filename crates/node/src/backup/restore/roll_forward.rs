@@ -21,7 +21,7 @@ use crate::backup::error::conclusive;
 use crate::backup::{Bucket, Error};
 use crate::lifecycle::restore::RestoreEvent;
 use crate::limits::CHECKPOINT_BYTES;
-use crate::raft::{self, Committed, CommittedPayload};
+use crate::raft::Committed;
 use crate::replay::player::{Player, Skips};
 
 /// The longest work that a killed restore repeats.
@@ -137,18 +137,8 @@ impl RollForward {
     fn apply(&mut self, record: Record) -> Result<(), Error> {
         let index = record.index;
         let committed = Committed::read(record).map_err(|error| Error::Replay(format!("entry {index}: {error}")))?;
-        match committed.payload {
-            CommittedPayload::Blank => self.player.machine.apply_blank(index),
-            CommittedPayload::Members(membership) => {
-                let (voters, learners) = raft::members(&membership);
-                self.player.machine.apply_members(index, voters, learners);
-            }
-            CommittedPayload::Machine(payload) => {
-                let applied = self.player.apply(index, &payload);
-                applied
-                    .map_err(|error| Error::Replay(format!("{error}; restore to an earlier entry with --to-index")))?;
-            }
-        }
+        let applied = self.player.apply_committed(committed);
+        applied.map_err(|error| Error::Replay(format!("{error}; restore to an earlier entry with --to-index")))?;
         // A single node's report may be wrong, so only a digest that a majority reported is compared.
         let machine = &self.player.machine;
         if let Some((mark, ours)) = machine.marked()

@@ -29,6 +29,7 @@ use crate::limits::{CHECKPOINT_APPLYING, DIRTY_CHECKPOINTS_MAX};
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
 use crate::metrics::Metrics;
+use crate::partial_repair::Provider;
 use crate::peer::Peers;
 use crate::pipeline::applier::Applier;
 use crate::pipeline::driver::{Admission, Driver};
@@ -191,6 +192,7 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
             vitals: handle.vitals.clone(),
             promoter: handle.promoter.clone(),
             loss_bound: handle.loss_bound.clone(),
+            provider: Provider::of_running_node(environment, &handle.registry, &handle.maintenance, &handle.log),
         }),
         stop: handle.applied_state.clone(),
     }

@@ -68,7 +68,9 @@ impl From<RepairError> for OpenError {
         match error {
             RepairError::LogDamaged(reason) => OpenError::LogDamaged(reason),
             RepairError::Conflict(reason) => OpenError::Conflict(reason),
-            RepairError::Storage(_) | RepairError::Peer(_) | RepairError::Unusable(_) => other(error),
+            RepairError::Storage(_) | RepairError::Peer(_) | RepairError::Unusable(_) | RepairError::NoSpaceBeside => {
+                other(error)
+            }
         }
     }
 }

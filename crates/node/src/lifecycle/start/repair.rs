@@ -4,8 +4,9 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::sync::Arc;
 
-use environment::Listener;
+use environment::{BoxFuture, Listener};
 use futures::future::{Either, select};
 use machine::{Feature, NodeId};
 use store::format::identity::{self, StoredIdentity};
@@ -18,16 +19,16 @@ use crate::lifecycle::founding::{join, survey};
 use crate::lifecycle::node::{Config, StartError, Wait};
 use crate::limits::REBUILD_RETRY;
 use crate::members::recovery;
+use crate::partial_repair::{self, Mode, Provider};
 use crate::peer;
 use crate::peer::dismissal::Dismissed;
 use crate::peer::frames::Hello;
-use crate::peer::startup_listener::StartupListener;
+use crate::peer::startup_listener::{RepairReads, StartupListener};
 use crate::state::lifecycle::{
-    CONFLICT_FILE, is_rebuild_ordered, removal, report_log_damage, request_log_repair, unrepairable,
+    CONFLICT_FILE, has_diverged, is_rebuild_ordered, removal, report_log_damage, request_log_repair, unrepairable,
 };
 use crate::storage::repair::{
-    Bundle, INCOMING, LogHandling, RepairContext, RepairError, await_leader, await_source, install, rebuild,
-    set_log_aside,
+    RepairContext, RepairError, Scope, await_leader, await_source, install_received, rebuild, set_log_aside,
 };
 
 const CONFLICT_BYTES_MAX: usize = 4096;
@@ -67,20 +68,23 @@ impl Repairs<'_> {
         }
         match repair {
             None => Ok(()),
-            Some(Repair::Install) => {
-                let bundle = Bundle::at(&self.config.data.join(INCOMING));
-                // The existing data is unchanged, and the leader will offer its snapshot again.
-                if let Err(why) = install(context, &bundle, LogHandling::Keep).await {
-                    warn!(why = why.to_string(), "cannot install the received snapshot");
-                    context
-                        .lifecycle
-                        .update_metadata(|metadata| metadata.repair = None)
-                        .map_err(RepairError::from)?;
-                }
-                Ok(())
+            Some(Repair::Install) => Ok(install_received(context).await?),
+            Some(Repair::Rebuild { reason }) if has_diverged(&context.lifecycle.metadata()) => {
+                self.while_member(rebuild(context, &hello, &reason, Scope::State(None)))
+                    .await
             }
-            Some(Repair::Rebuild { reason }) => self.while_member(rebuild(context, &hello, &reason, false)).await,
-            Some(Repair::RebuildAll { reason }) => self.while_member(rebuild(context, &hello, &reason, true)).await,
+            Some(Repair::Rebuild { reason }) => {
+                let registry = &self.config.registry;
+                let partially = || -> BoxFuture<'_, _> {
+                    Box::pin(async move { Ok(partial_repair::run(context, registry, Mode::Online).await?.is_some()) })
+                };
+                let work = rebuild(context, &hello, &reason, Scope::State(Some(&partially)));
+                self.while_serving(Provider::of_waiting_node(context, registry), work)
+                    .await
+            }
+            Some(Repair::RebuildAll { reason }) => {
+                self.while_member(rebuild(context, &hello, &reason, Scope::All)).await
+            }
         }
     }
 
@@ -215,8 +219,17 @@ impl Repairs<'_> {
 
     /// Runs `work`, and rejects peers meanwhile. Fails if this node was removed, because it can then never be repaired.
     async fn while_member<T>(&self, work: impl Future<Output = Result<T, RepairError>>) -> Result<T, OpenError> {
+        self.while_serving(None, work).await
+    }
+
+    /// Like [`Repairs::while_member`], but lets the other members read this node's intact data.
+    async fn while_serving<T>(
+        &self,
+        reads: Option<Arc<dyn RepairReads>>,
+        work: impl Future<Output = Result<T, RepairError>>,
+    ) -> Result<T, OpenError> {
         let (port, removed) = (
-            StartupListener::new(self.context.environment),
+            StartupListener::new(self.context.environment).serving(reads),
             pin!(self.await_removal()),
         );
         match port.reject_during(self.listener, select(Box::pin(work), removed)).await {

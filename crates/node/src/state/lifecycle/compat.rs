@@ -1,6 +1,7 @@
-//! Marks a full rebuild that no operator has ordered. The released metadata has no field for that, so the mark is a
-//! prefix of the stored reason.
+//! Marks a full rebuild that no operator has ordered, and the rebuild of a diverged node. The released metadata has no field for
+//! those, so the mark is a prefix of the stored reason.
 
+pub(super) const DIVERGED: &str = "divergence: ";
 const AUTOMATIC: &str = "log damage: ";
 
 /// Returns the reason to store for the automatic repair of `damage`.

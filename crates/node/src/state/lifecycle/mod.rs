@@ -193,7 +193,7 @@ impl Lifecycle {
         // diverged snapshot.
         let removed = self.0.disk.remove_dir_all(&snapshots);
         match removed.and_then(|()| self.0.disk.sync_dir(&self.0.data)) {
-            Ok(()) => self.damaged(reason),
+            Ok(()) => self.damaged(&format!("{}{reason}", compat::DIVERGED)),
             Err(error) => self.end(ExitReason::Stop(format!(
                 "{reason}; deleting its snapshots also failed: {}: {error}",
                 snapshots.display()
@@ -248,6 +248,17 @@ impl Lifecycle {
             Ok(()) => ExitReason::Restart(format!("a snapshot at entry {index} must be installed")),
             Err(error) => ExitReason::Stop(error.to_string()),
         });
+    }
+
+    /// Restarts a node that is behind, so that it deletes its data before it downloads a snapshot. It first waits for a leader
+    /// that has a quorum without it.
+    pub fn replace_data(&self, reason: &str) {
+        self.end(
+            match self.update_metadata(|metadata| request_log_repair(metadata, reason)) {
+                Ok(()) => ExitReason::Restart(reason.to_owned()),
+                Err(error) => ExitReason::Stop(error.to_string()),
+            },
+        );
     }
 
     /// Stops the node because it was removed from the cluster.
@@ -321,6 +332,11 @@ pub fn request_log_repair(metadata: &mut NodeMetadata, damage: &str) {
 /// Returns whether an operator has ordered a rebuild, and has thereby accepted the loss of this node's data.
 pub fn is_rebuild_ordered(metadata: &NodeMetadata) -> bool {
     matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if !compat::is_automatic(reason))
+}
+
+/// Returns whether the node's data is wrong although its files may be intact.
+pub fn has_diverged(metadata: &NodeMetadata) -> bool {
+    matches!(&metadata.repair, Some(Repair::Rebuild { reason }) if reason.starts_with(compat::DIVERGED))
 }
 
 /// Durably deletes the file `name` from the data directory, if it exists.

@@ -13,6 +13,9 @@ pub enum RepairError {
     /// The snapshot, the log or the disk cannot be used for the repair.
     #[error("{0}")]
     Unusable(String),
+    /// The snapshot fits on the disk only in place of this node's state and snapshots.
+    #[error("the disk has space for the other member's snapshot only in place of this node's own data")]
+    NoSpaceBeside,
     /// The local log is corrupt or incomplete.
     #[error("{0}")]
     LogDamaged(String),

@@ -15,7 +15,8 @@ use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
-use super::fetch_files::PARTS;
+use super::fetch_files::{PARTS, reusable_bytes};
+use super::space;
 use crate::limits::{
     DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
 };
@@ -29,6 +30,7 @@ use crate::storage::snapshots::ChunkRequest;
 
 /// The number of chunks that are requested at once.
 const CHUNKS_IN_FLIGHT: u64 = 8;
+const SCRUB_TIMEOUT: Duration = Duration::from_hours(6);
 
 /// A connection to a node from which a snapshot can be downloaded.
 pub struct Source {
@@ -161,6 +163,13 @@ impl Source {
         disk.create_dir_all(&incoming).map_err(text)?;
         let bundle = Bundle::at(&incoming);
         let missing = streams::missing(disk, &data.join("streams"), &header.streams)?;
+        if let Some(files) = &files {
+            let bytes = missing
+                .iter()
+                .map(|(_, it)| it.bytes)
+                .fold(files.bytes(), u64::saturating_add);
+            space::require_beside(disk, data, bytes, reusable_bytes(disk, data, files))?;
+        }
         info!(
             from = self.address,
             index = %header.index,
@@ -214,6 +223,13 @@ impl Source {
             None
         };
         Ok((Header::decode(&mut reader).map_err(|error| self.failure(error))?, files))
+    }
+
+    /// Fails unless the other node has read all of its files from its device, and found them intact.
+    pub(super) async fn require_intact(&mut self) -> Result<(), RepairError> {
+        self.call(Kind::SnapshotDamaged, Vec::new(), SCRUB_TIMEOUT)
+            .await
+            .map(drop)
     }
 
     /// Asks the other node to verify its data, because it would otherwise send the same damaged file again.
@@ -315,7 +331,7 @@ fn clear_incoming(disk: &dyn Disk, data: &Path, keeps_parts: bool) -> std::io::R
 }
 
 /// Fails if another chunk would leave too little disk space for the running node's own writes.
-fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), RepairError> {
+pub fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), RepairError> {
     let directory = path.parent().unwrap_or(path);
     match disk.free_bytes(directory) {
         Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_CHUNK_BYTES as u64 => Err(RepairError::Unusable(format!(

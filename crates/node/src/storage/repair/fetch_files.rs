@@ -137,6 +137,13 @@ impl Source {
     }
 }
 
+/// Returns the size of the files of `list` that this node's snapshots have.
+pub(super) fn reusable_bytes(disk: &dyn Disk, data: &Path, list: &FileList) -> u64 {
+    let own = own_files(disk, data);
+    let is_intact = |file: &&StateFile| own.get(&file.contents()).is_some_and(|path| file.verify(path).is_ok());
+    list.files.iter().filter(is_intact).map(|file| file.bytes).sum()
+}
+
 /// Returns the files of this node's snapshots. They include those of an earlier download from the same node.
 fn own_files(disk: &dyn Disk, data: &Path) -> BTreeMap<(u64, u128), PathBuf> {
     let mut files = BTreeMap::new();

@@ -12,7 +12,7 @@ use store::snapshot::{Header, Reader, Snapshots};
 use store::state::files::Origin;
 use store::state::{Backend, Error as StateError};
 use store::streams;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
@@ -141,6 +141,20 @@ pub async fn install(
     disk.remove_dir_all(&data.join(INCOMING)).ok();
     info!(index = %header.index, "installed a snapshot");
     Ok(header)
+}
+
+/// Installs the snapshot that the running node has received, or gives up on it. Blocks.
+///
+/// # Errors
+/// The pending repair cannot be cleared.
+pub async fn install_received(context: &RepairContext<'_>) -> Result<(), RepairError> {
+    let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
+    // The existing data is unchanged, and the leader will offer its snapshot again.
+    if let Err(why) = install(context, &bundle, LogHandling::Keep).await {
+        warn!(why = why.to_string(), "cannot install the received snapshot");
+        context.lifecycle.update_metadata(|metadata| metadata.repair = None)?;
+    }
+    Ok(())
 }
 
 /// Creates a new state generation from the snapshot's rows or files, and returns the snapshot's level.

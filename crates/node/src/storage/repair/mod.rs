@@ -11,10 +11,11 @@ mod fetch;
 mod fetch_files;
 mod install;
 mod rebuild;
+mod space;
 
 pub use aside::{delete_damaged_logs, set_log_aside};
 pub use bundle::{Bundle, INCOMING};
 pub use error::RepairError;
-pub use fetch::{Source, sync_incoming};
-pub use install::{LogHandling, OpenBackend, RepairContext, install, wait_for};
-pub use rebuild::{await_leader, await_source, rebuild};
+pub use fetch::{Source, check_disk_space, sync_incoming};
+pub use install::{OpenBackend, RepairContext, install_received, wait_for};
+pub use rebuild::{Scope, await_leader, await_source, from_local_data, rebuild};

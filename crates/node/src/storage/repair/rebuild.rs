@@ -1,5 +1,6 @@
 //! Rebuilds a node's damaged data.
 
+use environment::BoxFuture;
 use machine::{Index, Level};
 use store::log::{self, Vote};
 use store::{snapshot, streams};
@@ -9,6 +10,7 @@ use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
 use super::fetch::{Source, sync_incoming};
 use super::install::{LogHandling, RepairContext, install, log_positions};
+use super::space;
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
 use crate::peer::messages::LogEnd;
@@ -16,36 +18,71 @@ use crate::state::lifecycle::is_rebuild_ordered;
 use crate::storage::history::{self, Position};
 use crate::storage::snapshots::SnapshotStore;
 
-/// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
-/// are sufficient. Otherwise, retries the other members until one of them provides a snapshot. This call blocks.
+/// A repair of only the damaged files. It returns false if the damage is of another kind.
+type Partial<'a> = &'a (dyn Fn() -> BoxFuture<'a, Result<bool, RepairError>> + Sync);
+
+/// The data that a rebuild replaces.
+#[derive(Clone, Copy)]
+pub enum Scope<'a> {
+    /// The state and the streams, unless the partial repair succeeds.
+    State(Option<Partial<'a>>),
+    /// The log too.
+    All,
+}
+
+/// The multiple of a failed partial repair's duration that passes before the next one. Each reads all of the node's data.
+const PARTIAL_PAUSE_FACTOR: u32 = 4;
+
+/// Rebuilds the node's data. Uses its own snapshot and log if they are sufficient. Otherwise, retries the other members until they
+/// provide the damaged parts or a snapshot. This call blocks.
 ///
 /// # Errors
 /// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
-pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), RepairError> {
+pub async fn rebuild(
+    context: &RepairContext<'_>,
+    hello: &Hello,
+    reason: &str,
+    scope: Scope<'_>,
+) -> Result<(), RepairError> {
     warn!(
         code = crate::log_code::REBUILD_STARTED,
         reason, "rebuilding this node's data"
     );
+    let (all, mut partial) = match scope {
+        Scope::State(partial) => (false, partial),
+        Scope::All => (true, None),
+    };
     if !all && from_local_data(context).await? {
         return Ok(());
     }
-    if context.peers().is_empty() {
-        return Err(RepairError::Unusable(format!(
-            "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
-                 and it knows no other member: restore a backup into a new directory (seachange restore --from \
-                 DIRECTORY --data NEW)"
-        )));
-    }
-    let mut logged = String::new();
+    let clock = &context.environment.clock;
+    let (mut logged, mut advice, mut partial_at) = (String::new(), String::new(), clock.now());
     loop {
+        let started = clock.now();
+        if let Some(repair) = partial.filter(|_| started >= partial_at) {
+            match repair().await {
+                Ok(true) => return Ok(()),
+                Ok(false) => (partial, advice) = (None, String::new()),
+                Err(error @ RepairError::Peer(_)) => advice = format!(". {error}"),
+                Err(error) => advice = format!(". The damaged files cannot be repaired on their own: {error}"),
+            }
+            partial_at = clock.now() + (clock.now() - started) * PARTIAL_PAUSE_FACTOR;
+        }
+        if context.peers().is_empty() {
+            return Err(RepairError::Unusable(format!(
+                "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
+                 and it knows no other member: restore a backup into a new directory (seachange restore --from \
+                 DIRECTORY --data NEW){advice}"
+            )));
+        }
         let why = match from_peers(context, hello, &Download::plan(context, hello, reason, all).await?).await {
             Ok(()) => return Ok(()),
             Err(conflict @ RepairError::Conflict(_)) => return Err(conflict),
-            Err(error) => error.to_string(),
+            Err(error) => format!("({error}){advice}"),
         };
         if why != logged {
             warn!(why, "no other member can provide a snapshot yet; retrying");
-            (context.report_wait)(format!("{reason}. No other member can provide a snapshot yet ({why})"));
+            (context.report_wait)(format!("{reason}. No other member can provide a snapshot yet {why}"));
             logged = why;
         }
         context.environment.sleep(REBUILD_RETRY).await;
@@ -54,13 +91,14 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
 
 /// Rebuilds from the newest local snapshot and the log after it, or from the complete log. Returns false if neither is
 /// possible.
-async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairError> {
+pub async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairError> {
     let (disk, data) = (&context.environment.disk, context.lifecycle.data());
     let (purged, _) = log_positions(context).await?;
     let snapshot_store = SnapshotStore::open(disk.clone(), data, context.identity.cluster)?;
     if let Some(header) = snapshot_store.newest().filter(|header| header.index >= purged) {
         let sound = snapshot_store.directory().check(header.index);
-        let missing = streams::missing(&**disk, &data.join("streams"), &header.streams);
+        let missing = streams::missing(&**disk, &data.join("streams"), &header.streams)
+            .map(|missing| snapshot_store.restore_segments(&data.join(INCOMING), missing));
         match (sound, missing) {
             (Ok(()), Ok(missing)) if missing.is_empty() => {
                 info!(index = %header.index, "rebuilding from this node's own snapshot and log");
@@ -182,7 +220,19 @@ async fn from_peer(
 ) -> Result<(), RepairError> {
     let mut source = Source::connect(context.environment, address, hello).await?;
     source.require_history(download.committed).await?;
-    source.bundle(context.lifecycle.data(), download.at_least).await?;
+    let data = context.lifecycle.data();
+    match source.bundle(data, download.at_least).await {
+        Err(RepairError::NoSpaceBeside) => {
+            source.require_intact().await?;
+            warn!(
+                address,
+                "deleting this node's state to make space, because another member has verified its own"
+            );
+            space::discard_replaced(&*context.environment.disk, data)?;
+            source.bundle(data, download.at_least).await?
+        }
+        fetched => fetched?,
+    };
     sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
     let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
     // Wrong rows in that member's files may be the reason for this rebuild. Another member is then tried.

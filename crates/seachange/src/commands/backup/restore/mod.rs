@@ -173,12 +173,19 @@ impl Arguments {
             return Err(CliError::usage(what, "Omit the flags that select a state.").into());
         }
         // A node's settings are known only after a temporary copy of it has applied its log.
-        let (staging, from) = if survivor::is_data_directory(&self.from) {
+        let (staging, (from, lost)) = if survivor::is_data_directory(&self.from) {
             let staging = stage()?;
-            let backup = survivor::backup(environment, &self.from, staging.path(), self.accept_damaged_log).await?;
+            let backup = survivor::backup(
+                environment,
+                &self.from,
+                staging.path(),
+                self.accept_damaged_log,
+                self.accept_lost_events,
+            )
+            .await?;
             (Some(staging), backup)
         } else {
-            (None, self.from.clone())
+            (None, (self.from.clone(), Vec::new()))
         };
         let old = node::backup_catalog(environment, &from).map_err(explain)?;
         let security_warnings = security::warnings(&old, options);
@@ -193,7 +200,8 @@ impl Arguments {
         }
         let restored = node::restore(environment, backend, &from, data, options).await;
         // Only the copies of offloaded segments are worth keeping.
-        let restored = restored.map_err(|error| self.failed(staging, options.tiering.is_some(), error))?;
+        let mut restored = restored.map_err(|error| self.failed(staging, options.tiering.is_some(), error))?;
+        restored.lost.extend(lost);
         Ok(Done {
             restored,
             old,

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use environment::real::RealDisk;
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
 use machine::tiering::KEY_PREFIX;
 use machine::{Cluster, ReadError, Recover};
+use node::tiering::LostEvents;
+use store::streams::repair::read_remains;
 
 use crate::cli::exit::CliError;
 use crate::commands::backup::take;
@@ -26,7 +29,7 @@ pub fn is_data_directory(from: &Path) -> bool {
 }
 
 /// Creates a backup under `staging` that includes every entry in the log of the node in `from`. Returns the backup's
-/// path.
+/// path, and the events that it lacks.
 ///
 /// # Errors
 /// The node is running or cannot be used for recovery, there is not enough disk space for the copy, or the copy did not
@@ -36,9 +39,11 @@ pub async fn backup(
     from: &Path,
     staging: &Path,
     accepts_damage: bool,
-) -> anyhow::Result<PathBuf> {
+    accepts_lost_events: bool,
+) -> anyhow::Result<(PathBuf, Vec<LostEvents>)> {
     let refused = |reason: String| CliError::failed(format!("cannot restore from {}: {reason}", from.display()), "");
-    if !accepts_damage {
+    // Only the copy is repaired.
+    if !accepts_damage && !node::awaits_repair(&*environment.disk, from) {
         node::collect(environment, backend, from)
             .await
             .map_err(|error| refused(error.to_string()))?;
@@ -50,9 +55,20 @@ pub async fn backup(
         let _lock = lock.with_context(|| format!("{} is in use: stop the node first", from.display()))?;
         copy_all(from, &copy)?;
     }
-    let survivor = node::salvage(environment, backend, &copy)
-        .await
-        .map_err(|error| refused(error.to_string()))?;
+    let repaired = node::repair_offline(environment, backend, &copy, accepts_lost_events).await;
+    let lost = repaired.map_err(|error| {
+        refused(
+            error
+                .to_string()
+                .replace(&*copy.to_string_lossy(), &from.to_string_lossy()),
+        )
+    })?;
+    let survivor = if accepts_damage {
+        node::salvage(environment, backend, &copy).await
+    } else {
+        node::collect(environment, backend, &copy).await
+    };
+    let survivor = survivor.map_err(|error| refused(error.to_string()))?;
     let others = survivor.names.keys().filter(|node| **node != survivor.node);
     let recovery = Recover {
         survivor: survivor.node,
@@ -87,7 +103,7 @@ pub async fn backup(
     let running = assemble(&config, &options, alone, Vec::new().into(), real_state(&config)).await?;
     let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
     running.shutdown().await;
-    taken.map(|()| to)
+    taken.map(|()| (to, lost))
 }
 
 /// Takes a snapshot in-process, bypassing the node's port and authentication. This is safe because a user who can read
@@ -137,7 +153,14 @@ fn copy_all(from: &Path, to: &Path) -> anyhow::Result<()> {
         if entry.file_type().with_context(copying)?.is_dir() {
             copy_all(&entry.path(), &target)?;
         } else {
-            std::fs::copy(entry.path(), &target).with_context(copying)?;
+            match std::fs::copy(entry.path(), &target) {
+                // The checksums of the state and the streams show the lost blocks. In the log, zeros mark its end.
+                Err(error) if environment::is_device_error(&error) && !from.ends_with("log") => {
+                    read_remains(&RealDisk, &entry.path()).and_then(|bytes| std::fs::write(&target, bytes))
+                }
+                copied => copied.map(drop),
+            }
+            .with_context(copying)?;
         }
     }
     Ok(())

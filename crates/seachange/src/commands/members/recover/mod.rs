@@ -81,7 +81,10 @@ impl Command {
                 data,
                 accept_damaged_log,
             } => {
-                let survivor = if accept_damaged_log {
+                let repaired = node::repair_offline(&environment, backend, &data, false).await;
+                let survivor = if let Err(error) = repaired {
+                    Err(error)
+                } else if accept_damaged_log {
                     node::salvage(&environment, backend, &data).await
                 } else {
                     node::collect(&environment, backend, &data).await

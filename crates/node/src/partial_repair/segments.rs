@@ -1,0 +1,160 @@
+//! Replaces damaged stream segments with those of other members, or gives up their unreadable events.
+
+use std::path::{Path, PathBuf};
+
+use machine::Machine;
+use store::durable;
+use store::snapshot::Snapshots;
+use store::streams;
+use store::streams::repair::{DamagedSegment, read_remains};
+
+use super::messages::Request;
+use super::sources::{OWN, Sources};
+use crate::storage::repair::{INCOMING, RepairContext, RepairError, check_disk_space};
+use crate::tiering::LostEvents;
+
+/// The subdirectory of the data directory for the segments whose loss an operator has accepted.
+const DAMAGED: &str = "damaged";
+
+/// Returns the path of a new, empty temporary file.
+fn temporary(context: &RepairContext<'_>) -> Result<PathBuf, RepairError> {
+    let (disk, directory) = (&context.environment.disk, context.lifecycle.data().join(INCOMING));
+    let path = directory.join("segment");
+    disk.create_dir_all(&directory)?;
+    if disk.exists(&path)? {
+        disk.remove_file(&path)?;
+    }
+    disk.create_new(&path)?;
+    Ok(path)
+}
+
+/// Replaces the segments that a member has, and returns the others. Segments are identical on all members. Blocks.
+pub async fn fetch(
+    context: &RepairContext<'_>,
+    damaged: Vec<DamagedSegment>,
+    sources: &mut Sources,
+) -> Result<Vec<DamagedSegment>, RepairError> {
+    let mut missing = Vec::new();
+    'segments: for segment in damaged {
+        for source in OWN + 1..sources.count() {
+            if fetch_from(context, &segment, sources, source).await? {
+                continue 'segments;
+            }
+        }
+        missing.push(segment);
+    }
+    Ok(missing)
+}
+
+async fn fetch_from(
+    context: &RepairContext<'_>,
+    segment: &DamagedSegment,
+    sources: &mut Sources,
+    source: usize,
+) -> Result<bool, RepairError> {
+    let (disk, path) = (&context.environment.disk, temporary(context)?);
+    let (file, stream, base, mut from) = (disk.open(&path)?, &segment.stream, segment.offsets.start, 0);
+    while let Some(chunk) = sources
+        .call(
+            source,
+            &Request::Segment {
+                stream: stream.clone(),
+                base,
+                from,
+            },
+        )
+        .await
+        && !chunk.is_empty()
+    {
+        check_disk_space(&**disk, &path)?;
+        file.write_all_at(&chunk, from)?;
+        from += chunk.len() as u64;
+    }
+    // The member may have placeholders, or the events of another history.
+    let (own, _) = Snapshots::open(disk.clone(), &context.lifecycle.data().join("snapshots"))?.newest()?;
+    let listed = own.and_then(|own| {
+        own.streams
+            .get(stream)?
+            .segments
+            .iter()
+            .find(|it| it.base == base)
+            .copied()
+    });
+    let is_replaced = listed.map_or(Ok(true), |listed| streams::holds(&**disk, &path, &listed))?
+        && segment.replace(&**disk, &path)?;
+    if !is_replaced {
+        disk.remove_file(&path)?;
+    }
+    Ok(is_replaced)
+}
+
+/// Returns the error for segments that no source has.
+pub fn unavailable(data: &Path, missing: &[DamagedSegment]) -> RepairError {
+    let ranges = missing
+        .iter()
+        .take(3)
+        .map(|segment| lost(segment, segment.offsets.clone()).to_string());
+    RepairError::Peer(format!(
+        "The rows are intact, but no other copy was found of {} damaged stream segments, with {}. To keep all rows and lose the \
+         unreadable events, stop the node and run: seachange rebuild --accept-lost-events --data {}",
+        missing.len(),
+        Vec::from_iter(ranges).join(", "),
+        data.display()
+    ))
+}
+
+fn lost(segment: &DamagedSegment, offsets: std::ops::Range<machine::Offset>) -> LostEvents {
+    LostEvents {
+        stream: segment.stream.clone(),
+        first: offsets.start,
+        end: offsets.end,
+    }
+}
+
+/// Replaces the unreadable events with placeholders, and keeps the damaged files aside. Returns the untrimmed ones. Blocks.
+pub fn accept_loss(
+    context: &RepairContext<'_>,
+    missing: &[DamagedSegment],
+    machine: &Machine,
+) -> Result<Vec<LostEvents>, RepairError> {
+    let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
+    // The snapshots list the former contents. The next start creates a new one.
+    if disk.exists(&data.join("snapshots"))? {
+        disk.remove_dir_all(&data.join("snapshots"))?;
+    }
+    disk.create_dir_all(&data.join(DAMAGED))?;
+    disk.sync_dir(data)?;
+    let mut ranges = Vec::new();
+    for segment in missing {
+        let mut bytes = Vec::new();
+        if disk.exists(&segment.path)? {
+            bytes = read_remains(disk, &segment.path)?;
+            let aside = data
+                .join(DAMAGED)
+                .join(&segment.stream)
+                .join(segment.path.file_name().unwrap_or_default());
+            disk.create_dir_all(&data.join(DAMAGED).join(&segment.stream))?;
+            disk.write_whole(&aside, &bytes)?;
+            durable::sync_tree(disk, &data.join(DAMAGED))?;
+        }
+        let ((kept, offsets), path) = (segment.without_damage(&bytes, machine.time())?, temporary(context)?);
+        disk.open(&path)?.write_all_at(&kept, 0)?;
+        if !segment.replace(disk, &path)? {
+            return Err(RepairError::Unusable(format!(
+                "cannot write a placeholder for {}",
+                segment.path.display()
+            )));
+        }
+        let start = machine
+            .stream_starts()
+            .get(&segment.stream)
+            .copied()
+            .unwrap_or_default();
+        ranges.extend(
+            offsets
+                .into_iter()
+                .map(|offsets| lost(segment, offsets.start.max(start)..offsets.end)),
+        );
+    }
+    Ok(LostEvents::merged(ranges))
+}

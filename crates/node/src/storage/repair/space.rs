@@ -1,0 +1,48 @@
+//! Makes space for a snapshot that does not fit beside the data that it replaces.
+
+use std::path::{Path, PathBuf};
+
+use environment::Disk;
+use store::format::metadata;
+use store::state::files::disk_usage;
+
+use super::bundle::INCOMING;
+use super::error::RepairError;
+use crate::limits::{DISK_START_BYTES_MIN, SNAPSHOT_CHUNK_BYTES};
+use crate::state::lifecycle::state_directory;
+
+/// Returns the directories that the installation of a snapshot makes obsolete.
+fn replaced(disk: &(dyn Disk + 'static), data: &Path) -> Result<[PathBuf; 2], RepairError> {
+    Ok([
+        data.join("snapshots"),
+        state_directory(data, metadata::read(disk, data)?.generation),
+    ])
+}
+
+/// Fails if a download of `bytes` bytes, of which the node's snapshots have `reusable`, fits only after [`discard_replaced`].
+pub(super) fn require_beside(
+    disk: &(dyn Disk + 'static),
+    data: &Path,
+    bytes: u64,
+    reusable: u64,
+) -> Result<(), RepairError> {
+    let needed = bytes.saturating_add(DISK_START_BYTES_MIN + 2 * SNAPSHOT_CHUNK_BYTES as u64);
+    let free = disk
+        .free_bytes(data)
+        .unwrap_or(u64::MAX)
+        .saturating_add(disk_usage(&[data.join(INCOMING)]));
+    if needed - reusable > free && needed - free <= disk_usage(&replaced(disk, data)?) {
+        return Err(RepairError::NoSpaceBeside);
+    }
+    Ok(())
+}
+
+/// Deletes the state and the snapshots. A rebuild must be pending, and another member must have verified its own copy.
+pub(super) fn discard_replaced(disk: &(dyn Disk + 'static), data: &Path) -> Result<(), RepairError> {
+    for directory in replaced(disk, data)? {
+        if disk.exists(&directory)? {
+            disk.remove_dir_all(&directory)?;
+        }
+    }
+    Ok(disk.sync_dir(data)?)
+}

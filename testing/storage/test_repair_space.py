@@ -1,0 +1,73 @@
+"""Repairs and snapshots of a member whose disk is a small tmpfs."""
+
+import shutil
+import unittest
+from contextlib import suppress
+from pathlib import Path
+
+from backup_case import flip
+from harness import BINARY
+from model import Model
+from node import Node, Rejected, Workspace
+from test_full_disk import MOUNT
+from test_kills import PURGE_EAGERLY, form_cluster
+
+RESERVE = 32 << 20
+
+
+class RepairSpace(unittest.TestCase):
+    def setUp(self):
+        self.workspace = self.enterContext(Workspace())
+        self.leader, self.model = Node(self.workspace, "a"), Model()
+        self.node = Node(self.workspace, "c", f"--disk-reserve-bytes={RESERVE}")
+        form_cluster([self.leader, Node(self.workspace, "b")], *PURGE_EAGERLY)
+
+    def join(self, **variables):
+        self.node.data.mkdir()
+        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT.format(192), self.node.data, BINARY]
+        self.node.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=command, variables=variables)
+        self.node.until("the join", lambda: sum(member["voter"] for member in self.node.status()["members"]) == 3)
+        self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
+        for batch in range(8):
+            self.model.put_blobs(self.leader, f"large-{batch}")
+        self.model.check(self.node)
+        self.node.snapshot()
+
+    def leave_free(self, size):
+        (self.disk / "ballast").write_bytes(bytes(max(0, shutil.disk_usage(self.disk).free - size)))
+
+    def test_snapshot_replaces_a_state_that_it_does_not_fit_beside(self):
+        self.join()
+        self.node.until("the purge", lambda: self.node.metric("log_first_index") > 1)
+        self.leave_free(RESERVE + (8 << 20))
+        # Without its metadata, a file cannot be repaired on its own.
+        for path in self.disk.glob("state*/tree/*/*"):
+            path.write_bytes(bytes(path.stat().st_size))
+        self.node.until("the damage", lambda: self.request_verify() or "data_damaged" in self.node.log.read_text())
+        self.node.until("the repair", lambda: "to make space" in self.node.log.read_text(), interval=0.1)
+        self.model.check(self.node)
+
+    def test_large_row_is_repaired_in_little_space(self):
+        self.join()
+        self.leave_free(RESERVE + (8 << 20))
+        flip(min(self.disk.glob("state*/tree/*/*"), key=lambda path: abs(path.stat().st_size - (4 << 20))))
+        self.node.until("the damage", lambda: self.request_verify() or "data_damaged" in self.node.log.read_text())
+        self.model.check(self.node)
+        self.assertIn("repaired the damaged files", self.node.log.read_text())
+
+    def test_snapshot_without_links_respects_the_reserve(self):
+        self.join(LD_PRELOAD=self.workspace.compile("no_links.c"))
+        self.leave_free(RESERVE + (8 << 20))
+        self.model.churn(self.leader)
+        self.node.until("the refusal", lambda: "without hard links" in self.request_snapshot(), interval=0.5)
+        self.assertGreater(shutil.disk_usage(self.disk).free, RESERVE // 2)
+
+    def request_verify(self):
+        with suppress(Rejected):
+            self.node.request("POST", "/v1/verify")
+
+    def request_snapshot(self):
+        try:
+            return self.node.request("POST", "/v1/snapshots").decode()
+        except Rejected as error:
+            return str(error)
