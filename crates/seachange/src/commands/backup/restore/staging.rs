@@ -11,8 +11,9 @@ use crate::cli::exit::CliError;
 /// The only file that a node leaves behind if it neither joined nor founded a cluster.
 const LOCK_FILE: &str = "lock";
 /// The files of an interrupted restore that the next one cannot use.
-const UNUSABLE_FILES: [&str; 5] = [
+const UNUSABLE_FILES: [&str; 6] = [
     "log",
+    "identity.new",
     node::backup::PAUSE_FILE,
     node::LEVEL_HOLD_FILE,
     "restoring/node",
@@ -96,10 +97,11 @@ impl Staging {
         self.is_kept
     }
 
-    /// Deletes files or directories of the data directory. The next attempt reports any that remains.
+    /// Deletes files or directories of the data directory, and their temporary files. The next attempt reports any that remains.
     fn remove(&self, names: &[&str]) {
         for path in names.iter().map(|name| self.path.with_file_name(name)) {
             let _ = fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path));
+            let _ = fs::remove_file(path.with_extension("new"));
         }
     }
 
@@ -140,6 +142,18 @@ mod tests {
         assert!(staging.path().is_dir());
         drop(staging);
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+
+    #[tokio::test]
+    async fn temporary_files_of_an_interrupted_restore_are_deleted() {
+        let (data, disk) = (tempfile::tempdir().unwrap(), environment::real::environment().disk);
+        let leftovers = ["identity.new", "paused.new", "level-hold.new"].map(|name| data.path().join(name));
+        fs::create_dir(data.path().join(node::RESTORE_STAGING)).unwrap();
+        for path in leftovers.iter().chain([&data.path().join("restoring/lock")]) {
+            fs::write(path, "").unwrap();
+        }
+        let _staging = Staging::create(&*disk, Path::new("backup"), data.path()).unwrap();
+        assert!(leftovers.iter().all(|path| !path.exists()));
     }
 
     #[tokio::test]
