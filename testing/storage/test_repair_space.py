@@ -22,13 +22,13 @@ class RepairSpace(unittest.TestCase):
         self.node = Node(self.workspace, "c", f"--disk-reserve-bytes={RESERVE}")
         form_cluster([self.leader, Node(self.workspace, "b")], *PURGE_EAGERLY)
 
-    def join(self, **variables):
+    def join(self, batches=8, **variables):
         self.node.data.mkdir()
         command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT.format(192), self.node.data, BINARY]
         self.node.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=command, variables=variables)
         self.node.until("the join", lambda: sum(member["voter"] for member in self.node.status()["members"]) == 3)
         self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
-        for batch in range(8):
+        for batch in range(batches):
             self.model.put_blobs(self.leader, f"large-{batch}")
         self.model.check(self.node)
         self.node.snapshot()
@@ -37,7 +37,7 @@ class RepairSpace(unittest.TestCase):
         (self.disk / "ballast").write_bytes(bytes(max(0, shutil.disk_usage(self.disk).free - size)))
 
     def test_snapshot_replaces_a_state_that_it_does_not_fit_beside(self):
-        self.join()
+        self.join(batches=16)
         self.node.until("the purge", lambda: self.node.metric("log_first_index") > 1)
         self.leave_free(RESERVE + (8 << 20))
         # Without its metadata, a file cannot be repaired on its own.
