@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use environment::Instant;
 use machine::Index;
 use store::state::files::disk_usage;
 use store::state::{Reclaim, Usage};
@@ -66,16 +67,8 @@ pub async fn run(
             }
             Err(error) => return maintenance.lifecycle().state_failed(&error),
         }
-        let compactions = maintenance.backend().map(|backend| backend.running_compactions());
-        maintenance
-            .jobs()
-            .observe_compactions(&compactions.unwrap_or_default(), watch.now());
-        maintenance.look_for_copied_files();
         rounds = rounds.wrapping_add(1);
-        check_segments(&maintenance, &disk_space, rounds);
-        if let Err(error) = maintenance.snapshot_store().release_unused() {
-            warn!(%error, "cannot delete the files of an old snapshot");
-        }
+        check_files(&maintenance, &disk_space, rounds, watch.now());
         rounds_since_download = if maintenance.is_fetching() {
             0
         } else {
@@ -95,6 +88,19 @@ pub async fn run(
             let through = newest.saturating_sub(log_keep_entries);
             group.purge(Index(through)).await;
         }
+    }
+}
+
+/// Records the running compactions, checks the snapshots' files, and deletes the unused ones. Blocks.
+fn check_files(maintenance: &Maintenance, disk_space: &DiskSpace, rounds: u32, now: Instant) {
+    let compactions = maintenance.backend().map(|backend| backend.running_compactions());
+    maintenance
+        .jobs()
+        .observe_compactions(&compactions.unwrap_or_default(), now);
+    maintenance.look_for_copied_files();
+    check_segments(maintenance, disk_space, rounds);
+    if let Err(error) = maintenance.snapshot_store().release_unused() {
+        warn!(%error, "cannot delete the files of an old snapshot");
     }
 }
 

@@ -16,7 +16,7 @@ use store::streams::repair::read_remains;
 use crate::cli::exit::CliError;
 use crate::commands::backup::take;
 use crate::commands::members::recover::backend;
-use crate::server::assemble::{assemble, real_state};
+use crate::server::assemble::{Assembled, assemble, real_state};
 use crate::server::config::{Flags, ServeFlags, Settings};
 
 /// Time limit for the copy to start serving. It must first apply the remaining entries in its log.
@@ -84,6 +84,14 @@ pub async fn backup(
     };
     let recovered = node::recover(environment, backend, &copy, log, recovery).await;
     recovered.map_err(|error| refused(error.to_string()))?;
+    let running = start_alone(environment, copy).await?;
+    let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
+    running.shutdown().await;
+    taken.map(|()| (to, lost))
+}
+
+/// Starts a node that calls no other.
+async fn start_alone(environment: &Environment, copy: PathBuf) -> anyhow::Result<Assembled> {
     let any_port = || Some("127.0.0.1:0".to_owned());
     let flags = Flags {
         data: Some(copy),
@@ -100,10 +108,7 @@ pub async fn backup(
         ..ServeFlags::default()
     })?;
     options.module_cache_bytes = 0;
-    let running = assemble(&config, &options, alone, Vec::new().into(), real_state(&config)).await?;
-    let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
-    running.shutdown().await;
-    taken.map(|()| (to, lost))
+    Ok(assemble(&config, &options, alone, Vec::new().into(), real_state(&config)).await?)
 }
 
 /// Takes a snapshot in-process, bypassing the node's port and authentication. This is safe because a user who can read
