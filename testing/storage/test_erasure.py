@@ -64,12 +64,12 @@ class Erasure(unittest.TestCase):
             (node.data / "log/damaged-99/1.log").write_text(MARKER)
             self.assertEqual([place for place in PLACES if not copies(node, place)], [])
 
-    def pass_two_hours(self):
-        """Waits for the leader's duties, of which the last one compares the digests every hour."""
-        applied = self.node.status()["applied"]
-        self.clock.advance(120)
-        self.node.until("the duties", lambda: self.node.status()["applied"] > applied + len(self.nodes))
-        self.await_followers()
+    def await_erasure(self, pattern):
+        try:
+            until("the erasure", lambda: not any(copies(node, pattern) for node in self.nodes), interval=0.5)
+        except AssertionError as error:
+            error.add_note(f"{[copies(node, pattern) for node in self.nodes]}")
+            raise
 
     def findings(self):
         return {finding["code"] for finding in self.node.call("GET", "/v1/health")["findings"]}
@@ -77,21 +77,22 @@ class Erasure(unittest.TestCase):
     def test_deleted_value_leaves_every_file(self):
         self.node.call("PUT", "/v1/settings/stream-retain-hours", {"value": 1})
         self.node.call("PUT", "/v1/settings/idempotency-key-seconds", {"value": 48 * 3600})
-        # The writes follow the first mark, so they wait for as long as any value does.
-        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 24 * 3600})
         self.spread_marker()
         self.node.request("DELETE", f"{DOCUMENT}?for_good=true")
-        for _ in range(11):
-            self.pass_two_hours()
-        try:
-            until("the erasure", lambda: not any(copies(node) for node in self.nodes), interval=0.5)
-        except AssertionError as error:
-            error.add_note(f"{[copies(node) for node in self.nodes]}")
-            raise
-        self.pass_two_hours()
-        self.node.until("a healthy report", lambda: "erasure_overdue" not in self.findings())
+        self.clock.advance(62)
+        self.await_erasure("streams/*/*")
+        for node in self.nodes:
+            self.assertEqual([place for place in PLACES if not copies(node, place)], ["streams/*/*"])
+
+        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 24 * 3600})
+        # The first round begins after a quarter of that time. The simulated tests cover the schedule of later rounds.
+        self.clock.advance(6 * 60 + 1)
+        self.await_erasure("**/*")
+        self.assertNotIn("erasure_overdue", self.findings())
+        self.clock.advance(18 * 60)
         self.assertEqual([copies(node) for node in self.nodes], [[], [], []])
 
+        self.assertEqual(self.node.call("GET", f"{PEOPLE}/count")["count"], 0)
         status, problem = self.keyed_write()
         self.assertEqual((status, problem["code"]), (409, "sequence_reused"))
         self.assertEqual(self.node.call("GET", f"{PEOPLE}/count")["count"], 0)
