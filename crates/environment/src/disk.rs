@@ -28,10 +28,15 @@ pub fn is_unreadable(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<Unreadable>())
 }
 
-/// Returns whether an error is `EIO`. That alone does not distinguish a lost block from an outage of the device.
+/// Returns whether an error is `EIO` or an equivalent. That alone does not distinguish a lost block from an outage of the device.
 #[must_use]
 pub fn is_device_error(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+    use rustix::io::Errno;
+    // Direct I/O reports a medium error as `ENODATA`, and a failed integrity check as `EILSEQ`.
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::IO | Errno::NODATA | Errno::ILSEQ)
+    )
 }
 
 /// An open file. All methods block. Offsets are in bytes from the start of the file.

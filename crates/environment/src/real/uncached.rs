@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,8 +12,9 @@ use crate::{File, is_device_error};
 /// The alignment of the address, offset and length of a direct read.
 const BLOCK_BYTES: usize = 4096;
 const READ_BYTES_MAX: usize = 1 << 20;
-/// The number of neighbouring files that may show that the device responds.
+/// The number of files per directory that may show that the device responds, and the number of enclosing directories.
 const CONTROL_FILES_MAX: usize = 4;
+const CONTROL_DIRECTORIES_MAX: usize = 3;
 
 pub(super) struct UncachedFile {
     file: fs::File,
@@ -62,12 +63,24 @@ impl UncachedFile {
         }
     }
 
-    /// Returns whether the first or last block of this file, or of a neighbour, is readable.
+    /// Returns whether the first or last block of this file, or of a nearby file on the same device, is readable.
     fn device_responds(&self) -> bool {
-        let entries = self.path.parent().and_then(|parent| fs::read_dir(parent).ok());
-        let neighbours = entries.into_iter().flatten().flatten().take(CONTROL_FILES_MAX);
-        let mut neighbours = neighbours.filter_map(|entry| UncachedFile::open(&entry.path()).ok());
-        self.has_readable_end() || neighbours.any(|file| file.has_readable_end())
+        let device = self.file.metadata().map(|it| it.dev()).ok();
+        let is_usable = |it: fs::Metadata| it.is_file() && it.len() > 0 && Some(it.dev()) == device;
+        let files_in = |directory| {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            entries
+                .filter(|entry| entry.metadata().is_ok_and(is_usable))
+                .take(CONTROL_FILES_MAX)
+        };
+        let nearby = self
+            .path
+            .ancestors()
+            .skip(1)
+            .take(CONTROL_DIRECTORIES_MAX)
+            .flat_map(files_in);
+        let mut nearby = nearby.filter_map(|entry| UncachedFile::open(&entry.path()).ok());
+        self.has_readable_end() || nearby.any(|file| file.has_readable_end())
     }
 
     fn has_readable_end(&self) -> bool {
