@@ -12,3 +12,10 @@ pub(super) fn automatic_reason(damage: &str) -> String {
 pub(super) fn is_automatic(reason: &str) -> bool {
     reason.starts_with(AUTOMATIC)
 }
+
+/// Releases up to 0.4.0 store no mark, so their two reasons are recognized too.
+pub(super) fn is_divergence(reason: &str) -> bool {
+    reason.starts_with(DIVERGED)
+        || reason.starts_with("this node's digest before entry")
+        || reason.contains("but this node has already applied that entry")
+}

@@ -316,9 +316,10 @@ pub fn unusable(error: &store::format::Error) -> String {
     }
 }
 
-/// Requests a repair, unless a full rebuild is pending, which includes it.
+/// Requests a repair, unless the pending one includes it.
 fn request(metadata: &mut NodeMetadata, repair: Repair) {
-    if !matches!(metadata.repair, Some(Repair::RebuildAll { .. })) {
+    let keeps_divergence = has_diverged(metadata) && !matches!(repair, Repair::RebuildAll { .. });
+    if !keeps_divergence && !matches!(metadata.repair, Some(Repair::RebuildAll { .. })) {
         metadata.repair = Some(repair);
     }
 }
@@ -336,7 +337,7 @@ pub fn is_rebuild_ordered(metadata: &NodeMetadata) -> bool {
 
 /// Returns whether the node's data is wrong although its files may be intact.
 pub fn has_diverged(metadata: &NodeMetadata) -> bool {
-    matches!(&metadata.repair, Some(Repair::Rebuild { reason }) if reason.starts_with(compat::DIVERGED))
+    matches!(&metadata.repair, Some(Repair::Rebuild { reason }) if compat::is_divergence(reason))
 }
 
 /// Durably deletes the file `name` from the data directory, if it exists.
