@@ -114,12 +114,13 @@ class Cluster(Case):
     def test_segments_are_fetched_from_waiting_members(self):
         self.fill([self.node, self.b])
         self.kill()
-        flip(self.segment(self.node))
-        flip(sorted(self.b.files("streams/*-t.0/*.segment"))[2])
+        for path in sorted(self.node.files("streams/*-t.0/*.segment"))[3:5]:
+            path.unlink()
+        flip(sorted(self.b.files("streams/*-t.0/*.segment"))[1])
         for node in self.nodes:
             node.start()
         for node in self.nodes:
-            self.assertLess(self.await_repair(node), 100 << 10)
+            self.assertLess(self.await_repair(node), 250 << 10)
         for node in self.nodes:
             self.check_records(node, 0, self.count)
             self.check(node)
@@ -157,6 +158,15 @@ class OnlyVoter(Case):
             self.check(node)
             self.check_records(node, 0, lost["first"])
             self.check_records(node, lost["last"] + 1, self.count)
+
+    def test_deleted_segments_come_from_the_copy(self):
+        self.node.kill()
+        lost, damaged = sorted(self.node.files("streams/*-t.0/*.segment"))[1:4:2]
+        lost.unlink()
+        flip(damaged)
+        rebuilt = self.cli("rebuild", "--json", "--accept-lost-events", f"--data={self.node.data}")
+        (events,) = json.loads(rebuilt.stdout)["lost_events"]
+        self.assertGreaterEqual(events["first"], int(damaged.stem))
 
     def test_recovery_repairs_its_directory(self):
         self.node.kill()

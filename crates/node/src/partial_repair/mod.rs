@@ -13,7 +13,8 @@ mod sources;
 use std::path::Path;
 
 use host::Registry;
-use machine::Machine;
+use machine::{CheckpointMeta, Machine};
+use store::format::metadata;
 use store::state::{DamagedState, State, StateOptions};
 use store::streams::repair::damaged_segments;
 use tracing::info;
@@ -21,7 +22,7 @@ use tracing::info;
 pub use self::provider::Provider;
 use self::sources::Sources;
 use crate::storage::checkpoint;
-use crate::storage::repair::{RepairContext, RepairError};
+use crate::storage::repair::{RepairContext, RepairError, log_positions};
 use crate::tiering::LostEvents;
 
 /// The circumstances of a repair.
@@ -50,7 +51,8 @@ pub async fn run(
     };
     let result = repair(context, registry, mode, state, (&current, &next)).await;
     // One of the two is unused. If it cannot be deleted now, the next start deletes it.
-    let is_replaced = lifecycle.state_directory(lifecycle.metadata().generation) == next;
+    // A failed write of the metadata may have taken effect.
+    let is_replaced = lifecycle.state_directory(metadata::read(disk, lifecycle.data())?.generation) == next;
     if result.is_ok() || !is_replaced {
         disk.remove_dir_all(if is_replaced { &current } else { &next }).ok();
     }
@@ -73,7 +75,13 @@ async fn repair(
         if disk.exists(next)? {
             disk.remove_dir_all(next)?;
         }
-        rows::fill(state.patch(next)?, &mut sources).await?;
+        let own = CheckpointMeta::of(state.rows()).ok().flatten().map(|meta| meta.applied);
+        let (purged, (committed, _)) = log_positions(context).await.unwrap_or_default();
+        let target = rows::Target {
+            own,
+            continued: purged..=committed,
+        };
+        rows::fill(state.patch(next)?, &target, &mut sources).await?;
     }
     drop(state);
     let machine = {
@@ -88,7 +96,7 @@ async fn repair(
     if files.is_empty() && segments == 0 && mode == Mode::Online {
         return Ok(None);
     }
-    let missing = segments::fetch(context, damaged, &mut sources).await?;
+    let missing = segments::fetch(context, damaged, &machine, &mut sources).await?;
     let is_replaced = u64::from(!files.is_empty());
     let lost = if missing.is_empty() {
         lifecycle.update_metadata(|it| (it.generation, it.repair) = (it.generation + is_replaced, None))?;

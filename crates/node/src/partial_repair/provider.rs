@@ -222,11 +222,24 @@ impl RepairReads for Waiting {
             Some(certificate_mismatch(catalog, &node.name, &node.peer_address, names).is_none())
         };
         hello.cluster == self.identity.cluster
+            && !self
+                .catalog
+                .as_ref()
+                .is_some_and(|catalog| catalog.was_removed(hello.node))
             && self.provider.0.lifecycle.metadata().peers.contains_key(&hello.node)
             && names.is_none_or(|names| is_certified(names) == Some(true))
     }
 
     fn read(&self, request: Bytes) -> BoxFuture<'_, Result<Vec<u8>, String>> {
-        Box::pin(self.provider.read(request))
+        Box::pin(async move {
+            // A connection can outlast the wait. The running node then decides about a new one.
+            self.provider
+                .0
+                .lifecycle
+                .metadata()
+                .repair
+                .ok_or("this node no longer awaits a repair")?;
+            self.provider.read(request).await
+        })
     }
 }

@@ -1,9 +1,10 @@
 //! Fills the gaps of a state with rows from the sources, until the digest matches.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use machine::log::codec::Codec;
-use machine::{CheckpointMeta, Index, NODE_TABLE, Row, RowSums, SYSTEM_TABLE};
+use machine::{CheckpointMeta, Index, NODE_TABLE, Row, RowSums};
 use store::state::{Patch, RowRange};
 
 use super::messages::{Page, PageRow, Request, Version};
@@ -12,29 +13,29 @@ use super::sources::{OWN, Sources};
 use crate::storage::checkpoint;
 use crate::storage::repair::RepairError;
 
+/// The indexes at which the repaired state may be. The row with the index may itself be in a gap.
+pub struct Target {
+    /// The index of the damaged checkpoint, if it is readable.
+    pub own: Option<Index>,
+    /// The committed indexes from which the log continues.
+    pub continued: RangeInclusive<Index>,
+}
+
 /// Completes and finishes the patch. Blocks.
-pub async fn fill(mut patch: Patch, sources: &mut Sources) -> Result<(), RepairError> {
+pub async fn fill(mut patch: Patch, target: &Target, sources: &mut Sources) -> Result<(), RepairError> {
     let (view, mut known) = (patch.view()?, RowSums::default());
     view.rows(&mut |table, key, row| {
         known.add(table, key, row);
         true
     })?;
-    let own = CheckpointMeta::of(&*view)?.map(|meta| meta.applied);
+    let own = target.own;
     drop(view);
-    if patch.gaps().is_empty() && matches_digest(&mut patch, &known, &BTreeSet::new())? {
+    if patch.gaps().is_empty() && matches_digest(&mut patch, target, &known, &BTreeSet::new())? {
         return Ok(patch.finish()?);
     }
     // Most ranges have not changed between two checkpoints, so the members' rows are first tried as they are.
     let mut versions = vec![Version { base: 0, index: None }];
-    if !patch
-        .gaps()
-        .iter()
-        .any(|gap| gap.contains(SYSTEM_TABLE, CheckpointMeta::KEY))
-    {
-        versions.extend((0..BASES).map(|base| Version { base, index: own }));
-    } else {
-        versions.extend((1..BASES).map(|base| Version { base, index: None }));
-    }
+    versions.extend((u64::from(own.is_none())..BASES).map(|base| Version { base, index: own }));
     for version in versions {
         for first in 0..sources.count() {
             let mut attempt = Attempt {
@@ -44,7 +45,7 @@ pub async fn fill(mut patch: Patch, sources: &mut Sources) -> Result<(), RepairE
             };
             let is_complete = attempt.fill(sources, version, first).await?;
             let Attempt { sums, node_rows_at, .. } = attempt;
-            if is_complete && matches_digest(&mut patch, &sums, &node_rows_at)? {
+            if is_complete && matches_digest(&mut patch, target, &sums, &node_rows_at)? {
                 return Ok(patch.finish()?);
             }
             if sums != known || !node_rows_at.is_empty() {
@@ -63,6 +64,7 @@ pub async fn fill(mut patch: Patch, sources: &mut Sources) -> Result<(), RepairE
 /// `node_rows_at` has the index of each page with node-local rows. No checksum covers those, but they are equal at one index.
 fn matches_digest(
     patch: &mut Patch,
+    target: &Target,
     sums: &RowSums,
     node_rows_at: &BTreeSet<Option<Index>>,
 ) -> Result<bool, RepairError> {
@@ -70,9 +72,12 @@ fn matches_digest(
     let Ok(Some(meta)) = CheckpointMeta::of(&*view) else {
         return Ok(false);
     };
-    Ok(meta.digest.rows == sums.digested
-        && checkpoint::stored_sum(&*view).is_ok_and(|stored| stored == Some(sums.system))
-        && node_rows_at.iter().all(|index| *index == Some(meta.applied)))
+    Ok(
+        (target.own == Some(meta.applied) || target.continued.contains(&meta.applied))
+            && meta.digest.rows == sums.digested
+            && checkpoint::stored_sum(&*view).is_ok_and(|stored| stored == Some(sums.system))
+            && node_rows_at.iter().all(|index| *index == Some(meta.applied)),
+    )
 }
 
 struct Attempt<'p> {

@@ -1,16 +1,18 @@
 //! Replaces damaged stream segments with those of other members, or gives up their unreadable events.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use machine::Machine;
+use machine::{Machine, Offset};
 use store::durable;
-use store::snapshot::Snapshots;
+use store::snapshot::SegmentExtent;
 use store::streams;
-use store::streams::repair::{DamagedSegment, read_remains};
+use store::streams::repair::{DamagedSegment, has_placeholder_after, read_remains};
 
 use super::messages::Request;
 use super::sources::{OWN, Sources};
 use crate::storage::repair::{INCOMING, RepairContext, RepairError, check_disk_space};
+use crate::storage::snapshots::SnapshotStore;
 use crate::tiering::LostEvents;
 
 /// The subdirectory of the data directory for the segments whose loss an operator has accepted.
@@ -28,30 +30,63 @@ fn temporary(context: &RepairContext<'_>) -> Result<PathBuf, RepairError> {
     Ok(path)
 }
 
-/// Replaces the segments that a member has, and returns the others. Segments are identical on all members. Blocks.
+/// Replaces the segments that the node's snapshot or a member has, and returns the others. Segments are identical on all members.
+/// Blocks.
 pub async fn fetch(
     context: &RepairContext<'_>,
-    damaged: Vec<DamagedSegment>,
+    mut damaged: Vec<DamagedSegment>,
+    machine: &Machine,
     sources: &mut Sources,
 ) -> Result<Vec<DamagedSegment>, RepairError> {
-    let mut missing = Vec::new();
-    'segments: for segment in damaged {
+    let (disk, data) = (&context.environment.disk, context.lifecycle.data());
+    let (snapshots, mut missing) = (
+        SnapshotStore::open(disk.clone(), data, context.identity.cluster)?,
+        Vec::new(),
+    );
+    while let Some(segment) = damaged.pop() {
+        let (stream, Range { start: base, end }) = (&segment.stream, segment.offsets.clone());
+        let listed = snapshots.newest().and_then(|own| {
+            own.streams
+                .get(stream)?
+                .segments
+                .iter()
+                .find(|it| it.base == base)
+                .copied()
+        });
+        let mut reached = None;
+        if let Some(listed) = listed
+            && snapshots
+                .restore_segments(&data.join(INCOMING), vec![(stream.clone(), listed)])
+                .is_empty()
+        {
+            reached = segment.replace(&**disk, &streams::segment_path(&data.join(INCOMING), stream, base))?;
+        }
         for source in OWN + 1..sources.count() {
-            if fetch_from(context, &segment, sources, source).await? {
-                continue 'segments;
+            if reached != Some(end) {
+                reached = reached.max(fetch_from(context, &segment, listed, sources, source).await?);
             }
         }
-        missing.push(segment);
+        match reached {
+            Some(reached) => damaged.extend((reached < end).then(|| segment.rest(reached))),
+            // The events are in the bucket.
+            None if end <= machine.tiering().offloaded_end(stream) && disk.exists(&segment.path)? => {
+                disk.remove_file(&segment.path)?;
+                durable::sync_parent(&**disk, &segment.path)?;
+            }
+            None => missing.push(segment),
+        }
     }
     Ok(missing)
 }
 
+/// `listed` is the segment according to the node's own snapshot.
 async fn fetch_from(
     context: &RepairContext<'_>,
     segment: &DamagedSegment,
+    listed: Option<SegmentExtent>,
     sources: &mut Sources,
     source: usize,
-) -> Result<bool, RepairError> {
+) -> Result<Option<Offset>, RepairError> {
     let (disk, path) = (&context.environment.disk, temporary(context)?);
     let (file, stream, base, mut from) = (disk.open(&path)?, &segment.stream, segment.offsets.start, 0);
     while let Some(chunk) = sources
@@ -70,22 +105,18 @@ async fn fetch_from(
         file.write_all_at(&chunk, from)?;
         from += chunk.len() as u64;
     }
-    // The member may have placeholders, or the events of another history.
-    let (own, _) = Snapshots::open(disk.clone(), &context.lifecycle.data().join("snapshots"))?.newest()?;
-    let listed = own.and_then(|own| {
-        own.streams
-            .get(stream)?
-            .segments
-            .iter()
-            .find(|it| it.base == base)
-            .copied()
-    });
-    let is_replaced = listed.map_or(Ok(true), |listed| streams::holds(&**disk, &path, &listed))?
-        && segment.replace(&**disk, &path)?;
-    if !is_replaced {
+    // The member may have the events of another history, or may have given up events that this node can read.
+    let is_equal = listed.map_or(Ok(true), |listed| streams::holds(&**disk, &path, &listed))?
+        && !has_placeholder_after(&read_remains(&**disk, &path)?, listed.map_or(0, |listed| listed.bytes));
+    let reached = if is_equal {
+        segment.replace(&**disk, &path)?
+    } else {
+        None
+    };
+    if reached.is_none() {
         disk.remove_file(&path)?;
     }
-    Ok(is_replaced)
+    Ok(reached)
 }
 
 /// Returns the error for segments that no source has.
@@ -103,7 +134,7 @@ pub fn unavailable(data: &Path, missing: &[DamagedSegment]) -> RepairError {
     ))
 }
 
-fn lost(segment: &DamagedSegment, offsets: std::ops::Range<machine::Offset>) -> LostEvents {
+fn lost(segment: &DamagedSegment, offsets: Range<Offset>) -> LostEvents {
     LostEvents {
         stream: segment.stream.clone(),
         first: offsets.start,
@@ -139,7 +170,7 @@ pub fn accept_loss(
         }
         let ((kept, offsets), path) = (segment.without_damage(&bytes, machine.time())?, temporary(context)?);
         disk.open(&path)?.write_all_at(&kept, 0)?;
-        if !segment.replace(disk, &path)? {
+        if segment.replace(disk, &path)? != Some(segment.offsets.end) {
             return Err(RepairError::Unusable(format!(
                 "cannot write a placeholder for {}",
                 segment.path.display()

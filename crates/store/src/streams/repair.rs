@@ -61,9 +61,9 @@ fn damaged_ranges(
     for pair in bases.windows(2) {
         let (offsets, path) = (pair[0]..pair[1], segment::path(directory, pair[0]));
         match read_up_to(disk, &path, &offsets)? {
-            Some((_, reached, has_more)) if !has_more || reached == events.end => {
-                damaged.extend(missing(reached, offsets.end));
-            }
+            // A file that ends early is either truncated, or followed by a missing one.
+            Some((_, reached, has_more))
+                if missing(reached, offsets.end).is_none() && (!has_more || reached == events.end) => {}
             Some(_) | None => damaged.push(offsets),
         }
     }
@@ -89,14 +89,27 @@ fn read_up_to(disk: &dyn Disk, path: &Path, offsets: &Range<Offset>) -> Result<O
 }
 
 impl DamagedSegment {
-    /// Moves the file `copy` into the segment's place, if it has all of its events. Returns whether it has. Blocks.
+    /// Returns the part of the range from `first` on, which is in a later file.
+    #[must_use]
+    pub fn rest(&self, first: Offset) -> DamagedSegment {
+        DamagedSegment {
+            stream: self.stream.clone(),
+            offsets: first..self.offsets.end,
+            path: segment::path(self.path.parent().unwrap_or(&self.path), first),
+        }
+    }
+
+    /// Moves the file `copy` into the segment's place, if it is intact, and is complete or no shorter than the present file.
+    /// Returns the end of its events. Blocks.
     ///
     /// # Errors
     /// [`Error::Disk`].
-    pub fn replace(&self, disk: &dyn Disk, copy: &Path) -> Result<bool, Error> {
-        let complete = read_up_to(disk, copy, &self.offsets)?.filter(|(_, reached, _)| *reached == self.offsets.end);
-        let (Some((bytes, ..)), Some(directory)) = (complete, self.path.parent()) else {
-            return Ok(false);
+    pub fn replace(&self, disk: &dyn Disk, copy: &Path) -> Result<Option<Offset>, Error> {
+        let present = disk.open(&self.path).and_then(|file| file.len()).unwrap_or(0);
+        let usable = read_up_to(disk, copy, &self.offsets)?;
+        let usable = usable.filter(|(bytes, reached, _)| *reached == self.offsets.end || *bytes >= present);
+        let (Some((bytes, reached, _)), Some(directory)) = (usable, self.path.parent()) else {
+            return Ok(None);
         };
         let replace = || {
             let file = disk.open(copy)?;
@@ -112,7 +125,7 @@ impl DamagedSegment {
             disk.rename(copy, &self.path)?;
             disk.sync_dir(directory)
         };
-        replace().map(|()| true).map_err(Error::disk(&self.path))
+        replace().map(|()| Some(reached)).map_err(Error::disk(&self.path))
     }
 
     /// Returns the segment with placeholders for the unreadable batches of `bytes`, and the events that those had. Each
@@ -151,6 +164,21 @@ impl DamagedSegment {
         }
         Ok((kept, lost))
     }
+}
+
+/// Returns whether a segment has a placeholder that ends after the byte `known`.
+#[must_use]
+pub fn has_placeholder_after(bytes: &[u8], known: u64) -> bool {
+    let mut at = segment::HEADER_BYTES;
+    while let Some(rest) = bytes.get(at..)
+        && let Ok(batch) = batch::check(rest)
+    {
+        at += batch.bytes;
+        if at as u64 > known && lost::end_of(rest, &batch).is_some() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Reads a file, with zeros in place of its lost blocks. Blocks.
@@ -222,10 +250,21 @@ mod tests {
         let (kept, lost) = damaged.without_damage(&[], TimeMs(1)).unwrap();
         assert_eq!(lost, std::slice::from_ref(&damaged.offsets));
         let copy = directory.path().join("copy");
-        for (bytes, is_complete) in [(&whole[..332], false), (&segment_at(0), false), (&kept, true)] {
+        let foreign = segment_at(0);
+        let copies = [
+            (&foreign[..], None),
+            (&whole[..332], Some(14)),
+            (&whole[..232], None),
+            (&kept, Some(16)),
+        ];
+        for (bytes, reached) in copies {
             std::fs::write(&copy, bytes).unwrap();
-            assert_eq!(damaged.replace(&RealDisk, &copy).unwrap(), is_complete);
+            assert_eq!(damaged.replace(&RealDisk, &copy).unwrap(), reached.map(Offset));
         }
+        assert_eq!(
+            [431, 432].map(|known| has_placeholder_after(&whole, known)),
+            [true, false]
+        );
     }
 
     #[test]
@@ -245,7 +284,7 @@ mod tests {
             );
             Vec::from_iter(found.unwrap().iter().map(|range| (range.start.0, range.end.0)))
         };
-        assert_eq!(found(0, 42, 0), [(0, 8), (16, 24), (24, 32), (40, 42)]);
+        assert_eq!(found(0, 42, 0), [(0, 8), (8, 24), (24, 32), (32, 42)]);
         assert_eq!(found(0, 36, 24), [(24, 32)]);
         assert_eq!([found(33, 36, 0), found(9, 12, 0), found(30, 30, 0)], [[], [], []]);
     }

@@ -17,5 +17,5 @@ pub use aside::{delete_damaged_logs, set_log_aside};
 pub use bundle::{Bundle, INCOMING};
 pub use error::RepairError;
 pub use fetch::{Source, check_disk_space, sync_incoming};
-pub use install::{OpenBackend, RepairContext, install_received, wait_for};
+pub use install::{OpenBackend, RepairContext, install_received, log_positions, wait_for};
 pub use rebuild::{Scope, await_leader, await_source, from_local_data, rebuild};

@@ -171,7 +171,11 @@ pub(super) fn open_unread(directory: &Path) -> Result<Version, Error> {
         ..FROZEN
     };
     let open = || configure(directory, options, &SequenceNumberCounter::default())?.open();
-    guarded(directory, || Version::pin_unread(&open()?, None))
+    guarded(directory, || {
+        // Opening deletes the files that the manifest does not list, so the manifest's name must be durable first.
+        durable::sync_tree(&RealDisk, directory)?;
+        Version::pin_unread(&open()?, None)
+    })
 }
 
 fn configure(directory: &Path, options: DiskOptions, sequence: &SequenceNumberCounter) -> io::Result<Config> {

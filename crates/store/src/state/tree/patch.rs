@@ -11,12 +11,12 @@ use bytes::Bytes;
 use environment::real::RealDisk;
 use lsm_tree::file::{BLOBS_FOLDER, TABLES_FOLDER};
 use lsm_tree::table::Writer;
-use lsm_tree::{AbstractTree, AnyTree, InternalValue, SeqNo, SequenceNumberCounter, Slice};
+use lsm_tree::{AbstractTree, AnyTree, InternalValue, SeqNo, SequenceNumberCounter, Slice, Table};
 use machine::{NODE_TABLE, Row, TableId};
 
 use super::batch::{self, is_row_key};
 use super::compactor::TABLE_BYTES;
-use super::table_file::TableFile;
+use super::table_file::{TableFile, readable};
 use super::version::Tally;
 use super::{FROZEN, Shared, Version, blob, configure, open_unread, policy};
 use crate::durable;
@@ -86,6 +86,12 @@ impl DamagedState {
         &self.files
     }
 
+    /// Returns the rows. A read fails if it needs a damaged block.
+    #[must_use]
+    pub fn rows(&self) -> &dyn View {
+        &self.version
+    }
+
     /// Creates the state in the new directory `to`. The damaged state is not changed. Blocks.
     ///
     /// # Errors
@@ -94,7 +100,9 @@ impl DamagedState {
         let (source, tree) = (&self.version, to.join(TREE));
         let is_damaged = |folder: &str, id: u64| self.files.contains(&format!("{folder}/{id}"));
         let tables = Vec::from_iter(source.tables().filter(|it| is_damaged(TABLES_FOLDER, it.table.id())));
-        DiskBackend::adopt(to, &source.file_list()).map_err(|error| of_io(to, &error))?;
+        let mut kept = source.file_list();
+        kept.retain(|(file, _)| !(file.name.starts_with(TABLES_FOLDER) && self.files.contains(&file.name)));
+        DiskBackend::adopt(to, &kept).map_err(|error| of_io(to, &error))?;
         guarded(&tree, || drop_tables(&tree, &tables))?;
         let mut patch = Patch {
             shared: Shared::open(&tree, FROZEN)?,
@@ -130,19 +138,18 @@ fn may_have_rows(range: &RowRange) -> bool {
     !range.is_empty() && !(is_companion(&range.start) && is_companion(&range.end))
 }
 
-/// Removes tables from a tree that is not open, and writes a new format marker, because one of them may have had it.
+/// Removes tables, whose files are absent, from a tree that is not open, and writes a new format marker, because one of them may have had it.
 ///
 /// The library drops tables only by key range, which would include the other tables within that range. Each is therefore replaced
 /// with a table of only its first key. The patch rewrites that key in any case.
 fn drop_tables(directory: &Path, tables: &[&TableFile]) -> lsm_tree::Result<()> {
     for TableFile { table, .. } in tables {
         let path = directory.join(TABLES_FOLDER).join(table.id().to_string());
-        std::fs::remove_file(&path)?;
         let mut writer = Writer::new(path, table.id(), 0)?;
         writer.write(InternalValue::new_tombstone(table.metadata.key_range.min().clone(), 0))?;
         // The library counts the values that a dropped table points to as garbage.
-        for linked in table.list_blob_file_references()?.unwrap_or_default() {
-            writer.link_blob_file(linked.blob_file_id, linked.len, linked.bytes, linked.on_disk_bytes);
+        for (file, (count, bytes)) in blob_references(table)? {
+            writer.link_blob_file(file, count, bytes, bytes);
         }
         writer.finish()?;
     }
@@ -162,6 +169,26 @@ fn drop_tables(directory: &Path, tables: &[&TableFile]) -> lsm_tree::Result<()> 
     };
     let (written, _) = index.flush_to_tables(std::iter::once(Ok(marker)))?.unwrap_or_default();
     tree.register_tables(&written, None, None, &[], SeqNo::MAX)
+}
+
+/// Returns the number and the size of the values that a table points to in each blob file. They are not compressed.
+fn blob_references(table: &Table) -> lsm_tree::Result<BTreeMap<u64, (usize, u64)>> {
+    let count = || {
+        let mut references = BTreeMap::<u64, (usize, u64)>::new();
+        for entry in table.scan()? {
+            if let Some((_, file, size)) = blob::locate(&entry?) {
+                let (count, bytes) = references.entry(file).or_default();
+                (*count, *bytes) = (*count + 1, bytes.saturating_add(size));
+            }
+        }
+        Ok(references)
+    };
+    // The table's own list has no checksum, so it is used only if the damage is in a data block.
+    if let Some(references) = readable(count)? {
+        return Ok(references);
+    }
+    let listed = table.list_blob_file_references()?.unwrap_or_default();
+    Ok(listed.iter().map(|it| (it.blob_file_id, (it.len, it.bytes))).collect())
 }
 
 impl Patch {

@@ -284,7 +284,7 @@ impl TableFile {
 }
 
 /// Returns `None` if a block is damaged or lost.
-fn readable<T>(read: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+pub(super) fn readable<T>(read: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
     match catch_unwind(AssertUnwindSafe(read)) {
         Ok(Ok(value)) => Ok(Some(value)),
         Ok(Err(lsm_tree::Error::Io(error))) if environment::is_device_error(&error) => Ok(None),
