@@ -1,6 +1,6 @@
 """Measures the bytes that the repair of one changed bit transfers. Usage: repair_cost.py STATE_BYTES ROW_BYTES
 
-One of two voters is damaged while it is stopped: first in its largest table, and then in the table of its last checkpoint.
+One of two voters is damaged while it is stopped: in its largest table, and then in that of its last checkpoint.
 """
 
 import base64
