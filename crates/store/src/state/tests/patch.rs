@@ -23,6 +23,8 @@ fn rows_of(view: &dyn View) -> Rows {
 fn create(directory: &Path, count: u32, bytes: usize) -> Rows {
     let backend = DiskBackend::open(directory, DiskOptions::default()).unwrap();
     backend.convert().unwrap();
+    // Stops the compactions, which could merge the runs.
+    backend.prepare_to_close();
     for (round, step) in [(1, 1), (2, 3)] {
         let write = |number: u32| {
             let document = Vec::from_iter(number.to_be_bytes().into_iter().chain([round]).cycle().take(bytes));
