@@ -9,6 +9,7 @@
 | /lose-token | Like /lose-first, and removes the token from each repeated write. |
 | /cut | Breaks a streaming response in the middle of its second line. |
 | /expire | Replaces the session of each write whose sequence number is 2 with an unknown one. |
+| /level-4 | Forwards everything, and reports cluster level 4. |
 
 `GET /counts` returns the number of requests for each "METHOD PATH".
 """
@@ -55,6 +56,8 @@ class Handler(BaseHTTPRequestHandler):
             return self.respond(502, PAGE)
         if fault.startswith("status-") and path != "healthz":
             return self.respond(int(fault.removeprefix("status-")), PAGE)
+        if fault == "level-4" and path == "v1/level":
+            return self.respond(200, b'{"level": 4}')
         headers = {name.lower(): value for name, value in self.headers.items() if name.lower() not in HOP_HEADERS}
         if fault == "expire" and headers.get("seachange-sequence") == "2":
             headers["seachange-session"] = "1"

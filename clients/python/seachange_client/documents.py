@@ -13,6 +13,9 @@ from .wire import Parameter, Request, Retry
 
 T = TypeVar("T")
 
+# The first cluster level at which a document's history can be deleted.
+ERASURE_LEVEL = 5
+
 
 @dataclass(frozen=True)
 class Document(Generic[T]):
@@ -133,8 +136,20 @@ class Collection(Generic[T]):
         document = [dict(operation) for operation in operations]
         return self._write({"how": "patch", "id": id, "document": document, "expires_at_ms": expires_at_ms}, if_match)
 
-    def delete(self, id: str, *, if_match: str | None = None) -> None:
-        self._write({"how": "delete", "id": id}, if_match)
+    def delete(self, id: str, *, if_match: str | None = None, permanently: bool = False) -> None:
+        """With `permanently`, also deletes the earlier versions and their files, even if only those remain.
+
+        That fails with `change_refused` below cluster level 5.
+        """
+        if not permanently:
+            self._write({"how": "delete", "id": id}, if_match)
+            return
+        path = wire.path(*self._segments, "documents", id) + wire.query({"for_good": True})
+        # Earlier releases ignore the parameter, and would retain the versions.
+        if self._cluster.get("/v1/level")["level"] < ERASURE_LEVEL:
+            detail = f"a permanent deletion requires cluster level {ERASURE_LEVEL}: raise the level first"
+            raise Failed("change_refused", detail)
+        self._session.write(Request("DELETE", path, Retry.IN_SESSION, headers=_precondition(if_match)))
 
     def bulk(self, writes: Sequence[Write], *, key: IdempotencyKey | None = None) -> list[Written]:
         """Applies all writes, or none of them."""
@@ -153,7 +168,7 @@ class Collection(Generic[T]):
     ) -> Written:
         """Stores a file. The cluster parses `text/plain` and JSON types as a JSON document instead."""
         path = wire.path(*self._segments, "documents", id) + wire.query({"expires_at_ms": expires_at_ms})
-        headers = {} if if_match is None else {"If-Match": "*" if if_match == "*" else f'"{if_match}"'}
+        headers = _precondition(if_match)
         return _written(self._session.write(Request("PUT", path, Retry.IN_SESSION, data, content_type, headers)))
 
     def get_file(self, id: str) -> File | None:
@@ -182,6 +197,10 @@ class Collection(Generic[T]):
         self, route: tuple[str, ...], parameters: dict[str, Parameter], limit: int | None
     ) -> Iterator[Document[T]]:
         return map(_document, self._cluster.pages(wire.path(*self._segments, *route), parameters, "documents", limit))
+
+
+def _precondition(if_match: str | None) -> dict[str, str]:
+    return {} if if_match is None else {"If-Match": "*" if if_match == "*" else f'"{if_match}"'}
 
 
 def _search(

@@ -77,7 +77,13 @@ export declare class Collection<T = unknown> {
     merge(id: string, patch: unknown, options?: WriteOptions): Promise<Written>;
     /** Applies a JSON Patch (RFC 6902). A `test` that is not met fails with `precondition_failed`. */
     patch(id: string, operations: readonly PatchOperation[], options?: WriteOptions): Promise<Written>;
-    delete(id: string, options?: Pick<WriteOptions, "ifMatch">): Promise<void>;
+    /**
+     * With `permanently`, also deletes the earlier versions and their files, even if only those remain. That fails with
+     * `change_refused` below cluster level 5.
+     */
+    delete(id: string, options?: Pick<WriteOptions, "ifMatch"> & {
+        permanently?: boolean;
+    }): Promise<void>;
     /** Applies all writes, or none of them. */
     bulk(writes: readonly Write[], { key }?: {
         key?: IdempotencyKey;

@@ -1,6 +1,8 @@
-import { unless } from "./errors.js";
+import { Failed, unless } from "./errors.js";
 import { stringifyJson } from "./json.js";
 import * as wire from "./wire.js";
+/** The first cluster level at which a document's history can be deleted. */
+const ERASURE_LEVEL = 5;
 /** Documents are written exactly once. */
 export class Collection {
     name;
@@ -52,8 +54,23 @@ export class Collection {
     patch(id, operations, options = {}) {
         return this.#write({ ...options, how: "patch", id, document: operations });
     }
+    /**
+     * With `permanently`, also deletes the earlier versions and their files, even if only those remain. That fails with
+     * `change_refused` below cluster level 5.
+     */
     async delete(id, options = {}) {
-        await this.#write({ ...options, how: "delete", id });
+        if (!options.permanently) {
+            await this.#write({ ...options, how: "delete", id });
+            return;
+        }
+        const path = this.#path("documents", id) + wire.query({ for_good: true });
+        const headers = precondition(options.ifMatch);
+        // Earlier releases ignore the parameter, and would retain the versions.
+        if ((await this.#cluster.get("/v1/level")).level < ERASURE_LEVEL) {
+            const detail = `a permanent deletion requires cluster level ${ERASURE_LEVEL}: raise the level first`;
+            throw new Failed("change_refused", detail);
+        }
+        await this.#session.write({ method: "DELETE", path, headers });
     }
     /** Applies all writes, or none of them. */
     async bulk(writes, { key } = {}) {
@@ -66,12 +83,7 @@ export class Collection {
     async putFile(id, data, options = {}) {
         const { contentType = "application/octet-stream", ifMatch, expiresAtMs } = options;
         const path = this.#path("documents", id) + wire.query({ expires_at_ms: expiresAtMs });
-        const headers = { "content-type": contentType };
-        if (ifMatch !== undefined)
-            headers["if-match"] = ifMatch === "*" ? "*" : `"${ifMatch}"`;
-        if (Object.values(headers).some((value) => /[^ -~]/.test(value))) {
-            throw new TypeError("contentType and ifMatch must consist of printable ASCII characters");
-        }
+        const headers = { "content-type": headerValue("contentType", contentType), ...precondition(ifMatch) };
         return this.#session.write({ method: "PUT", path, headers, body: data });
     }
     async getFile(id) {
@@ -101,6 +113,14 @@ export class Collection {
             yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
         }
     }
+}
+function headerValue(option, value) {
+    if (/[^ -~]/.test(value))
+        throw new TypeError(`${option} must consist of printable ASCII characters`);
+    return value;
+}
+function precondition(ifMatch) {
+    return ifMatch === undefined ? {} : { "if-match": headerValue("ifMatch", ifMatch === "*" ? "*" : `"${ifMatch}"`) };
 }
 function search(options) {
     const { index, prefix } = options;

@@ -1,11 +1,14 @@
 // Collections of JSON documents and files.
 import type { Cluster } from "./cluster.js";
-import { unless } from "./errors.js";
+import { Failed, unless } from "./errors.js";
 import { stringifyJson } from "./json.js";
 import type { IdempotencyKey, Session } from "./session.js";
 import type { IndexScanOptions } from "./tables.js";
 import type { Exchange } from "./transport.js";
 import * as wire from "./wire.js";
+
+/** The first cluster level at which a document's history can be deleted. */
+const ERASURE_LEVEL = 5;
 import type { ReadOptions } from "./wire.js";
 
 export interface Document<T> {
@@ -129,8 +132,23 @@ export class Collection<T = unknown> {
     return this.#write({ ...options, how: "patch", id, document: operations });
   }
 
-  async delete(id: string, options: Pick<WriteOptions, "ifMatch"> = {}): Promise<void> {
-    await this.#write({ ...options, how: "delete", id });
+  /**
+   * With `permanently`, also deletes the earlier versions and their files, even if only those remain. That fails with
+   * `change_refused` below cluster level 5.
+   */
+  async delete(id: string, options: Pick<WriteOptions, "ifMatch"> & { permanently?: boolean } = {}): Promise<void> {
+    if (!options.permanently) {
+      await this.#write({ ...options, how: "delete", id });
+      return;
+    }
+    const path = this.#path("documents", id) + wire.query({ for_good: true });
+    const headers = precondition(options.ifMatch);
+    // Earlier releases ignore the parameter, and would retain the versions.
+    if ((await this.#cluster.get<{ level: number }>("/v1/level")).level < ERASURE_LEVEL) {
+      const detail = `a permanent deletion requires cluster level ${ERASURE_LEVEL}: raise the level first`;
+      throw new Failed("change_refused", detail);
+    }
+    await this.#session.write({ method: "DELETE", path, headers });
   }
 
   /** Applies all writes, or none of them. */
@@ -148,11 +166,7 @@ export class Collection<T = unknown> {
   async putFile(id: string, data: Uint8Array, options: WriteOptions & { contentType?: string } = {}): Promise<Written> {
     const { contentType = "application/octet-stream", ifMatch, expiresAtMs } = options;
     const path = this.#path("documents", id) + wire.query({ expires_at_ms: expiresAtMs });
-    const headers: Record<string, string> = { "content-type": contentType };
-    if (ifMatch !== undefined) headers["if-match"] = ifMatch === "*" ? "*" : `"${ifMatch}"`;
-    if (Object.values(headers).some((value) => /[^ -~]/.test(value))) {
-      throw new TypeError("contentType and ifMatch must consist of printable ASCII characters");
-    }
+    const headers = { "content-type": headerValue("contentType", contentType), ...precondition(ifMatch) };
     return this.#session.write({ method: "PUT", path, headers, body: data });
   }
 
@@ -191,6 +205,15 @@ export class Collection<T = unknown> {
       yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
     }
   }
+}
+
+function headerValue(option: string, value: string): string {
+  if (/[^ -~]/.test(value)) throw new TypeError(`${option} must consist of printable ASCII characters`);
+  return value;
+}
+
+function precondition(ifMatch: string | undefined): Record<string, string> {
+  return ifMatch === undefined ? {} : { "if-match": headerValue("ifMatch", ifMatch === "*" ? "*" : `"${ifMatch}"`) };
 }
 
 function search(options: DocumentCountOptions): wire.Parameters {

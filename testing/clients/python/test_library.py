@@ -120,6 +120,23 @@ class Operations(Case):
         books.drop()
         self.fails(Failed, "unknown_table", books.get, "dune")
 
+    def test_permanent_deletion_removes_versions(self):
+        people = self.client.collection(self.name)
+        people.set_rules({"versions": 5})
+        first, second = people.put_file("a/b", b"\xff", "image/png"), people.put("a/b", {})
+        self.fails(Failed, "precondition_failed", people.delete, "a/b", if_match=first.etag, permanently=True)
+        older = self.through("level-4").collection(self.name)
+        self.fails(Failed, "change_refused", older.delete, "a/b", permanently=True)
+        self.assertEqual([document.version for document in people.versions("a/b")], [2, 1])
+        self.through("lose-first").collection(self.name).delete("a/b", if_match=second.etag, permanently=True)
+        self.assertEqual(list(people.versions("a/b")), [])
+
+        people.put("deleted", {})
+        people.delete("deleted")
+        self.assertEqual(len(list(people.versions("deleted"))), 1)
+        people.delete("deleted", permanently=True)
+        self.fails(Failed, "row_not_found", people.delete, "deleted", permanently=True)
+
     def test_watch_resumes_at_cursor(self):
         notes, table = self.client.collection(self.name), self.client.app("documents").table(self.name)
         notes.put("a", {})

@@ -109,6 +109,25 @@ test("documents and files", async () => {
   await fails("Failed", "unknown_table", books.get("dune"));
 });
 
+test("permanent deletion removes versions", async () => {
+  const [people, permanently] = [client.collection("ts-people"), true];
+  const versions = (id: string) => collect(people.versions(id), (found) => found.version);
+  await people.setRules({ versions: 5 });
+  const first = await people.putFile("a/b", Uint8Array.of(255), { contentType: "image/png" });
+  const second = await people.put("a/b", {});
+  await fails("Failed", "precondition_failed", people.delete("a/b", { ifMatch: first.etag, permanently }));
+  await fails("Failed", "change_refused", through("level-4").collection(people.name).delete("a/b", { permanently }));
+  assert.deepEqual(await versions("a/b"), [2, 1]);
+  await through("lose-first").collection(people.name).delete("a/b", { ifMatch: second.etag, permanently });
+  assert.deepEqual(await versions("a/b"), []);
+
+  await people.put("deleted", {});
+  await people.delete("deleted");
+  assert.deepEqual(await versions("deleted"), [1]);
+  await people.delete("deleted", { permanently });
+  await fails("Failed", "row_not_found", people.delete("deleted", { permanently }));
+});
+
 test("watch resumes at a cursor, and can be aborted", async () => {
   const [notes, table] = [client.collection("ts-notes"), client.app("documents").table("ts-notes")];
   await notes.put("a", {});
