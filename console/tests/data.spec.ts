@@ -242,6 +242,7 @@ test("tables are read-only, and a reader cannot write", async ({ page, startClus
   await keys(page).click();
   await expectForbidden(button(page, "Edit"));
   await expectForbidden(button(page, "Delete"));
+  await expectForbidden(button(page, "Delete permanently"));
 
   await button(page, "Sign out").click();
   await open(page, cluster, "/data/documents/books", await cluster.token("gateway"));
@@ -278,6 +279,39 @@ test("an edit keeps only an explicit expiry time", async ({ page, startCluster }
     expect((await commandIn(page.getByRole("dialog"))).includes("--expires-at-ms")).toBe(id === "explicit");
     await page.keyboard.press("Escape");
   }
+});
+
+test("permanent deletion removes versions", async ({ page, startCluster }) => {
+  const cluster = await startCluster();
+  const dialog = page.getByRole("dialog");
+  const path = `${BOOKS}/documents/dune`;
+  const erase = (scope: Page | Locator) => button(scope, "Delete permanently");
+  await cluster.request("PUT", BOOKS, { versions: 5 });
+  await cluster.request("PUT", path, { title: "First" });
+  await open(page, cluster, "/data/documents/books/row?key=dune");
+
+  await test.step("a concurrent write requires a review", async () => {
+    await erase(page).click();
+    expect(await commandIn(dialog)).toMatch(/collection delete books dune --permanent --if-match/);
+    await checkPage(page, "data-permanent-deletion");
+    await cluster.request("PUT", path, { title: "Second" });
+    await expect(erase(dialog)).toBeDisabled();
+    await button(dialog, "Cancel").click();
+    await erase(page).click();
+    await erase(dialog).click();
+    await expect(page.getByText("No versions are retained")).toBeVisible();
+  });
+
+  await test.step("only earlier versions remain", async () => {
+    await cluster.request("PUT", path, { title: "Third" });
+    await expect(page.locator("pre")).toContainText("Third");
+    await cluster.request("DELETE", path);
+    await expect(page.getByRole("link", { name: /^Version/ })).toBeVisible();
+    await erase(page).click();
+    await erase(dialog).click();
+    await expect(page.getByText("No versions are retained")).toBeVisible();
+    expect(await read(cluster, `${path}/versions`)).not.toContain("Third");
+  });
 });
 
 test("edits show working collection commands", async ({ page, startCluster }) => {

@@ -7,6 +7,7 @@ import { Permitted } from "../../components/Permitted";
 import { formatBytes, formatCount, formatTime } from "../../format";
 import { DeleteDocument } from "./DeleteDocument";
 import { DocumentEditor } from "./DocumentEditor";
+import { EraseDocument } from "./EraseDocument";
 import { keyLabel, tablePath, type Key } from "./keys";
 import { RowContent } from "./RowContent";
 import { readKey, whileAllowed, type Row } from "./rows";
@@ -76,6 +77,7 @@ export function RowPage({ source, rowKey }: { source: Source; rowKey: Key }): Re
           <>
             <DocumentEditor source={source} target={{ key: rowKey, row }} />
             <DeleteDocument source={source} rowKey={rowKey} row={row} />
+            <EraseDocument source={source} rowKey={rowKey} row={row} />
           </>
         )
       }

@@ -42,11 +42,12 @@ export async function sendWrite(collection: string, write: Write, json?: string)
 }
 
 /** Returns the CLI command for a write. The CLI generates no ids, so a missing one is shown as `ID`. */
-export function writeCommand(collection: string, write: Write, json?: string): string {
+export function writeCommand(collection: string, write: Write & { permanent?: boolean }, json?: string): string {
   const isInline = json !== undefined && json.length <= INLINE_MAX && syntaxError(json) === undefined;
   const operands = [collection, write.id ?? "ID", ...(isInline ? [compact(json)] : [])];
   const flags = [
     write.how === "create" && "--if-absent",
+    write.permanent === true && "--permanent",
     write.if_match?.flatMap((etag) => ["--if-match", etag]),
     write.expires_at_ms != null && ["--expires-at-ms", write.expires_at_ms],
     json !== undefined && !isInline && ["--file", "document.json"],
