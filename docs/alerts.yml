@@ -385,6 +385,14 @@ groups:
           summary: "{{ $labels.instance }} dropped {{ $value }} log lines because its standard error is not being read"
           runbook: "docs/guides/logging-and-tracing.md#dropped-log-lines"
 
+      - alert: SeachangeMaintenanceFailing
+        expr: seachange_maintenance_failing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.task }} of node {{ $labels.instance }} hangs or keeps failing"
+          runbook: "docs/concepts/storage.md#verification"
+
       - alert: SeachangeScanFailed
         expr: increase(seachange_scans_total{result="failed"}[2h]) > 0
         labels: {severity: warning}

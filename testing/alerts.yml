@@ -150,6 +150,22 @@ tests:
               summary: "node a:1 found missing or damaged offloaded objects"
               runbook: "docs/guides/tiered-storage.md#failures"
 
+  - name: a scrub keeps failing, and a snapshot recovers
+    interval: 1m
+    input_series:
+      - {series: 'seachange_maintenance_failing{instance="a:1", task="scrub"}', values: '0 1x4 0x4'}
+      - {series: 'seachange_maintenance_failing{instance="a:1", task="snapshot"}', values: '0 1 0x8'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: SeachangeMaintenanceFailing, exp_alerts: []}
+      - eval_time: 4m
+        alertname: SeachangeMaintenanceFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:1", task: scrub}
+            exp_annotations:
+              summary: "the scrub of node a:1 hangs or keeps failing"
+              runbook: "docs/concepts/storage.md#verification"
+      - {eval_time: 7m, alertname: SeachangeMaintenanceFailing, exp_alerts: []}
+
   - name: erasure is overdue
     interval: 1m
     input_series:

@@ -11,6 +11,7 @@ use super::handle::Handle;
 use crate::metrics::{EntryTimes, FAILURES};
 use crate::raft::Queue;
 use crate::state::shared_state::SharedState;
+use crate::storage::jobs::Job;
 
 /// Maximum time that a scrape waits for the state lock, which a slow command can hold for a long time.
 const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
@@ -54,12 +55,25 @@ impl Observed {
         self.state_part(page);
         self.timers_part(page);
         self.maintenance_part(page);
+        self.jobs_part(page);
         self.erasure_part(page);
         self.migrations_part(page);
         self.handle.backup_metrics(page);
         self.handle.tiering_metrics(page);
         self.handle.call_metrics(page);
         self.handle.standby_metrics(page);
+    }
+
+    fn jobs_part(&self, page: &mut Page) {
+        let problems = super::problems::of_jobs(&self.handle, &self.handle.applied_state.summary());
+        let mut failing = page.gauge(
+            "seachange_maintenance_failing",
+            "1 if this node's scrub, snapshot or compaction hangs or keeps failing.",
+        );
+        for job in Job::ALL {
+            // Prometheus reserves the label `job` for its targets.
+            failing.of(&[("task", job.name())], problems.iter().any(|(failed, _)| *failed == job));
+        }
     }
 
     fn erasure_part(&self, page: &mut Page) {

@@ -9,6 +9,7 @@ use super::handle::Handle;
 use crate::migration::monitor::incoming::recorded_problem;
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 use crate::state::cluster_reports::Period;
+use crate::storage::jobs::Job;
 
 /// Returns all problems that this node reports.
 pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
@@ -62,7 +63,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(
         of_jobs(handle, summary)
             .into_iter()
-            .map(|message| ProblemKind::TaskFailing.with(message)),
+            .map(|(_, message)| ProblemKind::TaskFailing.with(message)),
     );
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
@@ -75,7 +76,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
 }
 
 /// Describes the scrubs, snapshots and compactions that hang or keep failing, unless another problem is the cause.
-fn of_jobs(handle: &Handle, summary: &AppliedSummary) -> Vec<String> {
+pub(super) fn of_jobs(handle: &Handle, summary: &AppliedSummary) -> Vec<(Job, String)> {
     if summary.parked.is_some() {
         return Vec::new();
     }

@@ -25,7 +25,9 @@ pub enum Job {
 }
 
 impl Job {
-    fn name(self) -> &'static str {
+    pub const ALL: [Job; 3] = [Job::Scrub, Job::Snapshot, Job::Compaction];
+
+    pub fn name(self) -> &'static str {
         match self {
             Job::Scrub => "scrub",
             Job::Snapshot => "snapshot",
@@ -95,21 +97,20 @@ impl Jobs {
     }
 
     /// Describes the jobs that have failed repeatedly.
-    pub fn failing(&self, node: &str, now: Instant) -> Vec<String> {
+    pub fn failing(&self, node: &str, now: Instant) -> Vec<(Job, String)> {
         let describe = |(job, Failures { count, at, error }): (&Job, &Failures)| {
             let is_current = *job != Job::Snapshot || now < *at + SNAPSHOT_FAILURES_EXPIRE;
             (is_current && *count >= FAILURES_MIN).then(|| {
-                format!(
-                    "the {} of node {node} has failed {count} times in a row: {error}",
-                    job.name()
-                )
+                let name = job.name();
+                let message = format!("the {name} of node {node} has failed {count} times in a row: {error}");
+                (*job, message)
             })
         };
         self.0.lock().failures.iter().filter_map(describe).collect()
     }
 
     /// Describes the jobs that are past their deadline. `bytes` returns the size of the node's data.
-    pub fn hanging(&self, node: &str, now: Instant, bytes: impl FnOnce() -> u64) -> Vec<String> {
+    pub fn hanging(&self, node: &str, now: Instant, bytes: impl FnOnce() -> u64) -> Vec<(Job, String)> {
         let mut late = Vec::from_iter(self.0.lock().running.iter().map(|((job, _), since)| (*job, *since)));
         late.retain(|(_, since)| now >= *since + DEADLINE_MIN);
         if late.is_empty() {
@@ -119,8 +120,12 @@ impl Jobs {
         let deadline = DEADLINE_MIN + Duration::from_secs(bytes() / BYTES_PER_SECOND_MIN);
         let describe = |(job, since): (Job, Instant)| {
             (now >= since + deadline).then(|| {
-                let (job, minutes) = (job.name(), (now - since).as_secs() / 60);
-                format!("a {job} of node {node} has not finished after {minutes} min: its disk hangs or is too slow")
+                let name = job.name();
+                let minutes = (now - since).as_secs() / 60;
+                let message = format!(
+                    "a {name} of node {node} has not finished after {minutes} min: its disk hangs or is too slow"
+                );
+                (job, message)
             })
         };
         late.into_iter().filter_map(describe).collect()

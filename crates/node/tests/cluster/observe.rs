@@ -40,6 +40,35 @@ fn every_node_counts_applied_commands() {
 }
 
 #[test]
+fn failing_snapshots_are_exported_until_success() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let a = world.start("a", &[1], None).await;
+        world.switched(&a, world.plan(&[&a], 1).await).await;
+        let failing = || {
+            let page = page_of(&a);
+            ["scrub", "snapshot", "compaction"]
+                .map(|task| page.contains(&format!("seachange_maintenance_failing{{task=\"{task}\"}} 1\n")))
+        };
+        let snapshots = world.data("a").join("snapshots");
+        let moved = snapshots.with_extension("moved");
+        std::fs::rename(&snapshots, &moved).unwrap();
+        std::fs::write(&snapshots, "not a directory").unwrap();
+        for _ in 0..3 {
+            assert_eq!(failing(), [false; 3]);
+            assert!(a.node.maintenance().create().await.is_err());
+        }
+        assert_eq!(failing(), [false, true, false]);
+
+        std::fs::remove_file(&snapshots).unwrap();
+        std::fs::rename(&moved, &snapshots).unwrap();
+        a.node.maintenance().create().await.unwrap();
+        assert_eq!(failing(), [false; 3]);
+        a.node.shutdown().await;
+    });
+}
+
+#[test]
 fn entry_stage_times_and_outcomes_are_recorded() {
     simulate(async {
         let world = World::new();

@@ -9,7 +9,8 @@ use crate::Server;
 const SECTIONS: &Sections = &[
     (
         "health",
-        "ready leader_confirmed park replicas_ members_running_ scans_ certificate_ ca_ token_ clock_ log_time_ migration_",
+        "ready leader_confirmed park replicas_ members_running_ scans_ certificate_ ca_ token_ clock_ log_time_ migration_ \
+         maintenance_",
     ),
     ("raft", "members raft_"),
     ("replication", "peer_"),
