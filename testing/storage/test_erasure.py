@@ -1,6 +1,7 @@
 """Deletes a marked value, and searches every file of three nodes for it after the erasure time."""
 
 import json
+import re
 import unittest
 from contextlib import closing, suppress
 from http.client import HTTPConnection
@@ -100,3 +101,41 @@ class Erasure(unittest.TestCase):
             node.verify()
             self.model.check(node)
             self.assertNotIn(MARKER, node.log.read_text())
+
+    def overdue_trims(self) -> list[str]:
+        """Returns the commands that the findings name, without the program."""
+        findings = self.node.call("GET", "/v1/health")["findings"]
+        causes = " ".join(finding["cause"] for finding in findings if finding["code"] == "erasure_overdue")
+        return re.findall(r"`seachange (stream trim .*?)`", causes)
+
+    def test_partly_trimmed_segment_is_overdue(self) -> None:
+        self.node.call("PUT", PEOPLE, {})
+        stream = "documents.people.changes"
+        self.node.call("PUT", "/v1/apps/documents/tables/people/changes")
+        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 3600})
+        self.node.call("PUT", f"{PEOPLE}/documents/a", {"name": MARKER})
+        self.node.request("DELETE", f"{PEOPLE}/documents/a")
+        self.node.call("PUT", f"{PEOPLE}/documents/b", {})
+        self.node.call("POST", f"/v1/streams/{stream}/trim", {"before": 2})
+        self.node.call("PUT", f"{PEOPLE}/documents/c", {})
+        self.assertEqual(self.overdue_trims(), [])
+
+        self.clock.advance(61)
+        command = f"stream trim {stream} --before 3"
+        self.assertEqual(self.node.until("the finding", self.overdue_trims, interval=0.5), [command])
+        self.assertTrue(all(copies(node, "streams/*/*") for node in self.nodes))
+        self.node.start(variables=self.clock.variables)
+        self.node.until("the finding after a restart", lambda: command in str(self.node.status()["problems"]))
+        self.assertGreater(self.node.metric("erasure_overdue_seconds"), 0)
+
+        # An age limit deletes the segment without the operator.
+        self.node.call("PUT", "/v1/settings/stream-retain-hours", {"value": 1000})
+        self.node.until("the effect of the age limit", lambda: not self.overdue_trims(), interval=0.5)
+        self.node.call("PUT", "/v1/settings/stream-retain-hours", {"value": 0})
+        self.node.until("the return of the finding", self.overdue_trims, interval=0.5)
+
+        self.workspace.run(*command.split(), f"--at={self.node.http}")
+        self.await_erasure("streams/*/*")
+        self.node.until("the end of the finding", lambda: not self.overdue_trims(), interval=0.5)
+        events = self.node.call("GET", f"/v1/streams/{stream}?from=3")["events"]
+        self.assertEqual([event["offset"] for event in events], [3])

@@ -8,6 +8,7 @@ mod record;
 mod set_aside;
 pub(crate) mod status;
 pub(crate) mod task;
+mod trims;
 
 pub(crate) use pass::Files;
 pub use record::ERASED_FILE;

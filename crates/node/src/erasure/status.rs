@@ -4,6 +4,13 @@ use std::path::PathBuf;
 
 use machine::{Catalog, NodeId, Problem, ProblemKind, TimeMs};
 use parking_lot::Mutex;
+use store::streams::StreamReader;
+
+use super::trims::{self, OverdueTrim};
+use crate::streams::retention::Retention;
+
+/// The number of streams that health names. A topic can have thousands of partitions.
+const REPORTED_TRIMS_MAX: usize = 10;
 
 /// The reason why a pass is not complete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,24 +35,39 @@ pub(super) enum Obstacle {
     Failed(String),
 }
 
-/// It is empty until the task has read its record.
-#[derive(Default)]
-pub(crate) struct Status(Mutex<Option<(TimeMs, Obstacle)>>);
+pub(crate) struct Status {
+    /// It is empty until the task has read its record.
+    passes: Mutex<Option<(TimeMs, Obstacle)>>,
+    retention: Retention,
+}
 
 impl Status {
+    pub fn new(retention: Retention) -> Status {
+        Status {
+            passes: Mutex::default(),
+            retention,
+        }
+    }
+
     pub(super) fn publish(&self, erased: TimeMs, obstacle: Obstacle) {
-        *self.0.lock() = Some((erased, obstacle));
+        *self.passes.lock() = Some((erased, obstacle));
     }
 
     /// Returns the time for which this node may have stored a deleted value, if an erasure time is set.
-    pub fn age_ms(&self, catalog: &Catalog, now: TimeMs) -> Option<u64> {
-        let erased = self.0.lock().as_ref()?.0;
+    pub fn age_ms(&self, catalog: &Catalog, streams: &StreamReader, now: TimeMs) -> Option<u64> {
+        let trims = trims::overdue(streams, self.retention, catalog, now);
+        self.pass_age_ms(catalog, now)
+            .max(trims.first().map(|trim| trim.age_ms))
+    }
+
+    fn pass_age_ms(&self, catalog: &Catalog, now: TimeMs) -> Option<u64> {
+        let erased = self.passes.lock().as_ref()?.0;
         Some(now.0.saturating_sub(erased.max(catalog.erasure?.since).0))
     }
 
-    pub fn problems(&self, catalog: &Catalog, node: NodeId, now: TimeMs) -> Vec<Problem> {
-        let is_overdue = self.age_ms(catalog, now) > catalog.erasure_ms();
-        let own = self.0.lock().as_ref().filter(|_| is_overdue).map(|(_, obstacle)| {
+    pub fn problems(&self, catalog: &Catalog, streams: &StreamReader, node: NodeId, now: TimeMs) -> Vec<Problem> {
+        let is_overdue = self.pass_age_ms(catalog, now) > catalog.erasure_ms();
+        let own = self.passes.lock().as_ref().filter(|_| is_overdue).map(|(_, obstacle)| {
             let name = catalog.node_name(node);
             format!("node {name} may store values that were deleted more than erasure-seconds ago: {obstacle}")
         });
@@ -55,7 +77,9 @@ impl Status {
                  erasure-seconds: finalize it"
             )
         });
-        let messages = own.into_iter().chain(migrations);
+        let trims = trims::overdue(streams, self.retention, catalog, now);
+        let trims = trims.iter().take(REPORTED_TRIMS_MAX).map(OverdueTrim::message);
+        let messages = own.into_iter().chain(migrations).chain(trims);
         messages
             .map(|message| ProblemKind::ErasureOverdue.with(message))
             .collect()

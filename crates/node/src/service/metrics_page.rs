@@ -72,13 +72,17 @@ impl Observed {
         );
         for job in Job::ALL {
             // Prometheus reserves the label `job` for its targets.
-            failing.of(&[("task", job.name())], problems.iter().any(|(failed, _)| *failed == job));
+            failing.of(
+                &[("task", job.name())],
+                problems.iter().any(|(failed, _)| *failed == job),
+            );
         }
     }
 
     fn erasure_part(&self, page: &mut Page) {
         let catalog = self.handle.applied_state.catalog();
-        let age_ms = self.handle.erasure.age_ms(&catalog, self.handle.clocks.lower_bound());
+        let now = self.handle.clocks.lower_bound();
+        let age_ms = self.handle.erasure.age_ms(&catalog, &self.handle.streams, now);
         let overdue_ms = age_ms
             .zip(catalog.erasure_ms())
             .map_or(0, |(age, allowed)| age.saturating_sub(allowed));

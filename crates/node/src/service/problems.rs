@@ -25,11 +25,8 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(handle.tiering_damage());
     problems.extend(handle.call_problems(summary));
     if catalog.erasure.is_some() {
-        problems.extend(
-            handle
-                .erasure
-                .problems(catalog, handle.node, handle.clocks.lower_bound()),
-        );
+        let now = handle.clocks.lower_bound();
+        problems.extend(handle.erasure.problems(catalog, &handle.streams, handle.node, now));
     }
     if let Some(promise) = handle.promoter.open_promise() {
         let (name, candidate) = (catalog.node_name(handle.node), catalog.node_name(promise.candidate));

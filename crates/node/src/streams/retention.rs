@@ -141,7 +141,7 @@ fn start_within(
 
 impl Retention {
     /// Returns the effective limits. Cluster settings override this node's flags.
-    fn with_settings(self, catalog: &Catalog) -> Retention {
+    pub(crate) fn with_settings(self, catalog: &Catalog) -> Retention {
         let hours = catalog
             .setting(Setting::StreamRetainHours)
             .map(|hours| Duration::from_secs(hours.saturating_mul(3600)));

@@ -40,7 +40,7 @@ use parking_lot::{Mutex, RwLock};
 pub use error::Error;
 pub use extents::{KnownDigests, Listing, holds, missing, place, segment_path};
 pub use pins::Pinned;
-pub use reader::{SegmentSpan, StreamReader, StreamSpan};
+pub use reader::{PartlyTrimmed, SegmentSpan, StreamReader, StreamSpan};
 pub use sync::SyncJob;
 pub use trim::{Removal, Trimmed};
 

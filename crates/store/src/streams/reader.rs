@@ -46,6 +46,15 @@ pub struct SegmentSpan {
     pub last: TimeMs,
 }
 
+/// A segment that still stores trimmed events, because it also has live ones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartlyTrimmed {
+    /// The offsets of the live events. A trim to their end deletes the segment.
+    pub live: Range<Offset>,
+    /// Timestamp of the segment's latest event.
+    pub last: TimeMs,
+}
+
 /// State shared by the writer and all readers.
 pub(super) struct Shared {
     pub disk: Arc<dyn Disk>,
@@ -87,17 +96,31 @@ impl Extent {
         after.saturating_sub(1)
     }
 
-    fn span(&self) -> StreamSpan {
+    fn segment_spans(&self) -> impl Iterator<Item = SegmentSpan> {
         let remote = self.remote().iter().map(|segment| SegmentSpan {
             base: segment.base,
             bytes: segment.bytes,
             last: segment.last,
         });
+        remote.chain(self.segments.iter().map(Segment::span))
+    }
+
+    fn span(&self) -> StreamSpan {
         StreamSpan {
             start: self.start,
             end: self.end,
-            segments: remote.chain(self.segments.iter().map(Segment::span)).collect(),
+            segments: self.segment_spans().collect(),
         }
+    }
+
+    fn partly_trimmed(&self) -> Option<PartlyTrimmed> {
+        let segment = self.segment_spans().take_while(|span| span.base < self.start).last()?;
+        let next = self.segment_spans().find(|span| span.base >= self.start);
+        let live = self.start..next.map_or(self.end, |span| span.base);
+        (!live.is_empty()).then_some(PartlyTrimmed {
+            live,
+            last: segment.last,
+        })
     }
 }
 
@@ -256,6 +279,17 @@ impl StreamReader {
             .iter()
             .map(|(name, shared_stream)| (name.clone(), shared_stream.extent.read().span()))
             .collect()
+    }
+
+    /// Returns the partly trimmed segment of each stream that has one.
+    #[must_use]
+    pub fn partly_trimmed(&self) -> Vec<(String, PartlyTrimmed)> {
+        let streams = self.shared.streams.read();
+        let segments = streams.iter().filter_map(|(name, shared_stream)| {
+            let segment = shared_stream.extent.read().partly_trimmed()?;
+            Some((name.clone(), segment))
+        });
+        segments.collect()
     }
 
     /// Returns the end offset of every stream.

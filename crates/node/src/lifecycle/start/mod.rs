@@ -377,7 +377,7 @@ fn start_handle(
         loss_bound,
         standby_readings: Arc::default(),
         backup_probe: Arc::default(),
-        erasure: Arc::default(),
+        erasure: Arc::new(crate::erasure::status::Status::new(config.retention)),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         promoter: promoter(config, environment, applying, applied_state),

@@ -98,6 +98,25 @@ async fn trim_deletes_only_fully_trimmed_segments() {
 }
 
 #[tokio::test]
+async fn partly_trimmed_segment_is_found() {
+    let (disk, mut streams) = filled();
+    let all = bases(&disk);
+    for (start, live_end) in [
+        (0, None),
+        (all[2] - 1, Some(all[2])),
+        (all[2], None),
+        (all[2] + 1, Some(all[3])),
+        (299, Some(300)),
+        (300, None),
+        (510, None),
+    ] {
+        trim(&mut streams, start);
+        let found = streams.reader().partly_trimmed().pop().map(|(_, segment)| segment.live);
+        assert_eq!(found, live_end.map(|end| Offset(start)..Offset(end)), "from {start}");
+    }
+}
+
+#[tokio::test]
 async fn trimming_all_events_deletes_last_segment() {
     let (disk, mut streams) = filled();
     trim(&mut streams, 300);
