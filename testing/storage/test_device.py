@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 from model import Model
-from node import Node, Rejected, Workspace
+from node import LEVEL_3_BINARY, Node, Rejected, Workspace
 from test_kills import form_cluster
 
 
@@ -50,6 +50,19 @@ class Device(unittest.TestCase):
         self.node.until("the repair", lambda: self.bad_file.stat().st_nlink == 1)
         self.model.check(self.node)
         self.assertIn("unreadable (EIO)", self.node.log.read_text())
+
+    def test_lost_block_below_level_4_is_repaired(self):
+        node, model = Node(self.workspace, "old"), Model()
+        node.start(command=[LEVEL_3_BINARY])
+        node.until("level 3", lambda: node.status()["level"] == 3)
+        model.churn(node)
+        node.snapshot()
+        node.kill()
+        # The engine reads the end of each table when it opens, before any scrub.
+        os.link(min(node.files("state/keyspaces/*/tables/*"), key=lambda path: path.stat().st_size), self.bad_file)
+        node.start(variables=self.variables)
+        model.check(node)
+        self.assertIn("unreadable (EIO)", node.log.read_text())
 
     def test_outage_is_a_finding_and_not_damage(self):
         self.start()

@@ -33,10 +33,15 @@ struct Directory {
     synced: BTreeMap<u64, u64>,
 }
 
+/// Returns the directories of a database's trees.
+pub(super) fn keyspaces(database: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(database.join(KEYSPACES)).into_iter().flatten().flatten();
+    entries.map(|keyspace| keyspace.path())
+}
+
 impl Writeback {
     pub(super) fn new(database: &Path) -> Writeback {
-        let keyspaces = fs::read_dir(database.join(KEYSPACES)).into_iter().flatten().flatten();
-        Writeback::of_trees(keyspaces.map(|keyspace| keyspace.path()))
+        Writeback::of_trees(keyspaces(database))
     }
 
     pub(super) fn of_trees(trees: impl IntoIterator<Item = PathBuf>) -> Writeback {

@@ -4,7 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use super::recover::VERSION_FILE;
-use crate::state::{Error, damage};
+use crate::state::writeback::keyspaces;
+use crate::state::{Error, damage, files};
 
 /// The highest store version that this release of fjall can read.
 const FJALL_VERSION: u8 = 3;
@@ -18,6 +19,12 @@ pub(super) fn catch_panics<T>(directory: &Path, call: impl FnOnce() -> fjall::Re
 }
 
 fn classify(directory: &Path, error: &fjall::Error) -> Error {
+    if let fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) = error
+        && environment::is_device_error(io)
+        && let Some(lost) = keyspaces(directory).find_map(|tree| files::lost_block_in(&tree))
+    {
+        return damage::of_io(directory, &lost);
+    }
     let is_damage = match error {
         fjall::Error::Io(io) => damage::is_damage(io.kind()),
         fjall::Error::Storage(error) => damage::is_tree_damage(error),
