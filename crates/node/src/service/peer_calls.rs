@@ -143,9 +143,10 @@ impl PeerCallHandler {
         encode(self.cluster.propose(entry.body).await.map(Proposed::from))
     }
 
+    /// Responds with the verified index, and a flag that release 0.4.0 lacks: the files were read from the device.
     async fn verify_files(&self) -> Result<Vec<u8>, CallFailure> {
         let scanned = self.maintenance.scan_to(Depth::Files).await;
-        encode(scanned.map(|scanned| scanned.index))
+        encode(scanned.map(|scanned| (scanned.index, true)))
     }
 
     async fn propose_forwarded(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {

@@ -227,9 +227,14 @@ impl Source {
 
     /// Fails unless the other node has read all of its files from its device, and found them intact.
     pub(super) async fn require_intact(&mut self) -> Result<(), RepairError> {
-        self.call(Kind::SnapshotDamaged, Vec::new(), SCRUB_TIMEOUT)
-            .await
-            .map(drop)
+        let response = self.call(Kind::SnapshotDamaged, Vec::new(), SCRUB_TIMEOUT).await?;
+        match <(Index, bool)>::from_bytes(&response) {
+            Ok((_, true)) => Ok(()),
+            Ok((_, false)) | Err(_) => Err(self.failure(
+                "its snapshot fits only in place of this node's state, and its release cannot verify its own device: free disk \
+                 space on this node, or upgrade that one",
+            )),
+        }
     }
 
     /// Asks the other node to verify its data, because it would otherwise send the same damaged file again.

@@ -31,10 +31,17 @@ pub(super) fn require_beside(
         .free_bytes(data)
         .unwrap_or(u64::MAX)
         .saturating_add(disk_usage(&[data.join(INCOMING)]));
-    if needed - reusable > free && needed - free <= disk_usage(&replaced(disk, data)?) {
+    if needed - reusable > free && needed - free <= replaced_bytes(disk, data)? {
         return Err(RepairError::NoSpaceBeside);
     }
     Ok(())
+}
+
+/// Returns the space that [`discard_replaced`] frees. The snapshots share segments with the streams, which remain.
+fn replaced_bytes(disk: &(dyn Disk + 'static), data: &Path) -> Result<u64, RepairError> {
+    let ([snapshots, state], streams) = (replaced(disk, data)?, data.join("streams"));
+    let remaining = disk_usage(std::slice::from_ref(&streams));
+    Ok(disk_usage(&[snapshots, state, streams]).saturating_sub(remaining))
 }
 
 /// Deletes the state and the snapshots. A rebuild must be pending, and another member must have verified its own copy.
