@@ -14,10 +14,10 @@ use crate::storage::snapshots::StorageProblem;
 
 /// The interval at which a scrub also compares the rows of a state that has file checksums with the digest.
 const ROWS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The interval between attempts to verify a converted or received state, or that of a future voter.
+/// The interval between attempts to verify a converted or received state, that of a future voter, or one whose reads fail.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Scrubs all data on disk at startup, and then periodically.
+/// Scrubs all data on disk at startup, periodically, and when a read has met damage.
 pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interval: Duration) {
     // A new node has nothing to verify before its first entry.
     watch.state.applied.reach(Index(1)).await;
@@ -49,7 +49,9 @@ pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interva
         // Reread the interval each time, because the setting may change.
         while watch.now() - scanned < scan_interval(&watch.catalog(), configured_interval) {
             let is_retry_due = maintenance.jobs().is_retry_due(Job::Scrub, watch.now());
-            if is_retry_due || (is_awaited() && watch.now() - scanned >= retry_after) {
+            let has_read_damage = watch.now() - scanned >= RETRY_INTERVAL
+                && maintenance.backend().is_some_and(|backend| backend.take_read_damage());
+            if is_retry_due || has_read_damage || (is_awaited() && watch.now() - scanned >= retry_after) {
                 break;
             }
             if !watch.pause(MAINTENANCE_INTERVAL).await {

@@ -124,6 +124,11 @@ pub trait Backend: Send + Sync {
     /// Returns [`Error::Damaged`] with the name of a file that has changed.
     fn check_files(&self) -> Result<(), Error>;
 
+    /// Returns whether a read has met damage since the previous call.
+    fn take_read_damage(&self) -> bool {
+        false
+    }
+
     /// Returns a number for each running compaction. No later compaction has the same one.
     fn running_compactions(&self) -> Vec<u64> {
         Vec::new()

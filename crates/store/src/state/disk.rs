@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use super::damage::of_io;
 use super::files::{self, Origin, StateFile};
 use super::tree::TreeBackend;
+use super::watched::{DamageFlag, WatchedView};
 use super::{Backend, ErasureProgress, Error, FjallBackend, Footprint, Size, Usage, View, Walk, Write};
 use crate::durable;
 use crate::limits::{FJALL_CACHE_BYTES, FJALL_FILES_OPEN};
@@ -45,6 +46,7 @@ pub struct DiskBackend {
     directory: PathBuf,
     options: DiskOptions,
     engine: RwLock<Engine>,
+    damage: DamageFlag,
 }
 
 #[derive(Clone)]
@@ -69,6 +71,7 @@ impl DiskBackend {
             directory: directory.to_owned(),
             options,
             engine: RwLock::new(engine),
+            damage: DamageFlag::default(),
         })
     }
 
@@ -119,11 +122,11 @@ impl DiskBackend {
 
 impl Backend for DiskBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
-        self.engine().get(table, key)
+        self.damage.watch(self.engine().get(table, key))
     }
 
     fn footprint(&self, table: TableId, key: &[u8]) -> Result<Footprint, Error> {
-        self.engine().footprint(table, key)
+        self.damage.watch(self.engine().footprint(table, key))
     }
 
     fn scan(
@@ -134,7 +137,7 @@ impl Backend for DiskBackend {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &Row) -> bool,
     ) -> Result<(), Error> {
-        self.engine().scan(table, start, end, reverse, visit)
+        self.damage.watch(self.engine().scan(table, start, end, reverse, visit))
     }
 
     fn walk(
@@ -145,7 +148,7 @@ impl Backend for DiskBackend {
         reverse: bool,
         visit: &mut Walk<'_>,
     ) -> Result<(), Error> {
-        self.engine().walk(table, start, end, reverse, visit)
+        self.damage.watch(self.engine().walk(table, start, end, reverse, visit))
     }
 
     fn write(&self, batch: Vec<Write>) -> Result<(), Error> {
@@ -169,7 +172,11 @@ impl Backend for DiskBackend {
     }
 
     fn view(&self) -> Arc<dyn View> {
-        self.engine().view()
+        Arc::new(WatchedView(self.engine().view(), self.damage.clone()))
+    }
+
+    fn take_read_damage(&self) -> bool {
+        self.damage.take()
     }
 
     fn check_files(&self) -> Result<(), Error> {

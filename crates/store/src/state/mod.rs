@@ -29,6 +29,7 @@ mod size;
 mod stored;
 mod throttle;
 mod tree;
+mod watched;
 mod writeback;
 
 use std::convert::Infallible;
