@@ -98,9 +98,8 @@ async fn repair(
     }
     let missing = segments::fetch(context, damaged, &machine, &mut sources).await?;
     let is_replaced = u64::from(!files.is_empty());
-    let lost = if missing.is_empty() {
+    if missing.is_empty() {
         lifecycle.update_metadata(|it| (it.generation, it.repair) = (it.generation + is_replaced, None))?;
-        Vec::new()
     } else if mode
         == (Mode::Offline {
             accepts_lost_events: true,
@@ -108,17 +107,19 @@ async fn repair(
     {
         // The snapshots, from which the rows may have come, are deleted next.
         lifecycle.update_metadata(|metadata| metadata.generation += is_replaced)?;
-        let lost = segments::accept_loss(context, &missing, &machine)?;
+        segments::accept_loss(context, &missing, &machine)?;
         lifecycle.update_metadata(|metadata| metadata.repair = None)?;
-        lost
     } else {
         return Err(segments::unavailable(lifecycle.data(), &missing));
-    };
+    }
     info!(
         ?files,
         segments,
         received_bytes = sources.received_bytes,
         "repaired the damaged files"
     );
-    Ok(Some(lost))
+    match mode {
+        Mode::Online => Ok(Some(Vec::new())),
+        Mode::Offline { .. } => segments::accepted_losses(context, &machine).map(Some),
+    }
 }

@@ -7,7 +7,8 @@ use machine::{Machine, Offset};
 use store::durable;
 use store::snapshot::SegmentExtent;
 use store::streams;
-use store::streams::repair::{DamagedSegment, has_placeholder_after, read_remains};
+use store::streams::repair::{DamagedSegment, placeholders_after, read_remains};
+use tracing::info;
 
 use super::messages::Request;
 use super::sources::{OWN, Sources};
@@ -107,7 +108,7 @@ async fn fetch_from(
     }
     // The member may have the events of another history, or may have given up events that this node can read.
     let is_equal = listed.map_or(Ok(true), |listed| streams::holds(&**disk, &path, &listed))?
-        && !has_placeholder_after(&read_remains(&**disk, &path)?, listed.map_or(0, |listed| listed.bytes));
+        && placeholders_after(&read_remains(&**disk, &path)?, listed.map_or(0, |listed| listed.bytes)).is_empty();
     let reached = if is_equal {
         segment.replace(&**disk, &path)?
     } else {
@@ -124,7 +125,7 @@ pub fn unavailable(data: &Path, missing: &[DamagedSegment]) -> RepairError {
     let ranges = missing
         .iter()
         .take(3)
-        .map(|segment| lost(segment, segment.offsets.clone()).to_string());
+        .map(|segment| lost(&segment.stream, segment.offsets.clone()).to_string());
     RepairError::Peer(format!(
         "The rows are intact, but no other copy was found of {} damaged stream segments, with {}. To keep all rows and lose the \
          unreadable events, stop the node and run: seachange rebuild --accept-lost-events --data {}",
@@ -134,20 +135,20 @@ pub fn unavailable(data: &Path, missing: &[DamagedSegment]) -> RepairError {
     ))
 }
 
-fn lost(segment: &DamagedSegment, offsets: Range<Offset>) -> LostEvents {
+fn lost(stream: &str, offsets: Range<Offset>) -> LostEvents {
     LostEvents {
-        stream: segment.stream.clone(),
+        stream: stream.to_owned(),
         first: offsets.start,
         end: offsets.end,
     }
 }
 
-/// Replaces the unreadable events with placeholders, and keeps the damaged files aside. Returns the untrimmed ones. Blocks.
+/// Replaces the unreadable events with placeholders, and keeps the damaged files aside. A missing file becomes an empty one. Blocks.
 pub fn accept_loss(
     context: &RepairContext<'_>,
     missing: &[DamagedSegment],
     machine: &Machine,
-) -> Result<Vec<LostEvents>, RepairError> {
+) -> Result<(), RepairError> {
     let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
     // The snapshots list the former contents. The next start creates a new one.
     if disk.exists(&data.join("snapshots"))? {
@@ -155,37 +156,48 @@ pub fn accept_loss(
     }
     disk.create_dir_all(&data.join(DAMAGED))?;
     disk.sync_dir(data)?;
-    let mut ranges = Vec::new();
     for segment in missing {
-        let mut bytes = Vec::new();
-        if disk.exists(&segment.path)? {
-            bytes = read_remains(disk, &segment.path)?;
-            let aside = data
-                .join(DAMAGED)
-                .join(&segment.stream)
-                .join(segment.path.file_name().unwrap_or_default());
-            disk.create_dir_all(&data.join(DAMAGED).join(&segment.stream))?;
-            disk.write_whole(&aside, &bytes)?;
-            durable::sync_tree(disk, &data.join(DAMAGED))?;
-        }
+        let bytes = if disk.exists(&segment.path)? {
+            read_remains(disk, &segment.path)?
+        } else {
+            Vec::new()
+        };
+        let aside = streams::segment_path(&data.join(DAMAGED), &segment.stream, segment.offsets.start);
+        disk.create_dir_all(&data.join(DAMAGED).join(&segment.stream))?;
+        disk.write_whole(&aside, &bytes)?;
+        durable::sync_tree(disk, &data.join(DAMAGED))?;
         let ((kept, offsets), path) = (segment.without_damage(&bytes, machine.time())?, temporary(context)?);
         disk.open(&path)?.write_all_at(&kept, 0)?;
+        info!(stream = segment.stream, ?offsets, "giving up unreadable events");
         if segment.replace(disk, &path)? != Some(segment.offsets.end) {
             return Err(RepairError::Unusable(format!(
                 "cannot write a placeholder for {}",
                 segment.path.display()
             )));
         }
-        let start = machine
-            .stream_starts()
-            .get(&segment.stream)
-            .copied()
-            .unwrap_or_default();
-        ranges.extend(
-            offsets
-                .into_iter()
-                .map(|offsets| lost(segment, offsets.start.max(start)..offsets.end)),
-        );
+    }
+    Ok(())
+}
+
+/// Returns the untrimmed events that are lost in the segments that were set aside. It reads the placeholders, so that a repeated
+/// command also lists what an interrupted one has given up. Blocks.
+pub fn accepted_losses(context: &RepairContext<'_>, machine: &Machine) -> Result<Vec<LostEvents>, RepairError> {
+    let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
+    let mut ranges = Vec::new();
+    for stream in machine.streams().keys() {
+        let directory = data.join(DAMAGED).join(stream);
+        if !disk.exists(&directory)? {
+            continue;
+        }
+        let start = machine.stream_starts().get(stream).copied().unwrap_or_default();
+        for aside in disk.list(&directory)? {
+            let name = aside.path.file_name().unwrap_or_default();
+            let path = data.join("streams").join(stream).join(name);
+            if disk.exists(&path)? {
+                let found = placeholders_after(&read_remains(disk, &path)?, 0).into_iter();
+                ranges.extend(found.map(|offsets| lost(stream, offsets.start.max(start)..offsets.end)));
+            }
+        }
     }
     Ok(LostEvents::merged(ranges))
 }

@@ -166,19 +166,18 @@ impl DamagedSegment {
     }
 }
 
-/// Returns whether a segment has a placeholder that ends after the byte `known`.
+/// Returns the lost events of a segment's placeholders that end after the byte `known`. The ranges can overlap.
 #[must_use]
-pub fn has_placeholder_after(bytes: &[u8], known: u64) -> bool {
-    let mut at = segment::HEADER_BYTES;
+pub fn placeholders_after(bytes: &[u8], known: u64) -> Vec<Range<Offset>> {
+    let (mut at, mut found) = (segment::HEADER_BYTES, Vec::new());
     while let Some(rest) = bytes.get(at..)
         && let Ok(batch) = batch::check(rest)
     {
         at += batch.bytes;
-        if at as u64 > known && lost::end_of(rest, &batch).is_some() {
-            return true;
-        }
+        let end = lost::end_of(rest, &batch).filter(|_| at as u64 > known);
+        found.extend(end.map(|end| batch.base..end));
     }
-    false
+    found
 }
 
 /// Reads a file, with zeros in place of its lost blocks. Blocks.
@@ -262,7 +261,7 @@ mod tests {
             assert_eq!(damaged.replace(&RealDisk, &copy).unwrap(), reached.map(Offset));
         }
         assert_eq!(
-            [431, 432].map(|known| has_placeholder_after(&whole, known)),
+            [431, 432].map(|known| !placeholders_after(&whole, known).is_empty()),
             [true, false]
         );
     }
