@@ -3,9 +3,11 @@
 import json
 import re
 import shutil
+from contextlib import suppress
 
 from backup_case import BackupCase, flip
-from model import Model
+from model import COLLECTION, Model
+from node import Rejected
 from test_kills import PURGE_EAGERLY, form_cluster
 
 ROWS = 3000
@@ -84,6 +86,45 @@ class Cluster(Case):
         for node in self.nodes:
             self.check(node)
 
+    def test_waiting_node_obeys_revocation_in_its_log(self):
+        certs = self.workspace.directory / "certs"
+
+        def issue(name, host):
+            self.cli("cert", "create-node", name, f"--host={host}", "--host=127.0.0.1", f"--directory={certs}")
+            return f"--ca={certs}/ca.crt", f"--certificate={certs}/{name}.crt"
+
+        self.cli("cert", "create-ca", f"--directory={certs}")
+        self.fill([self.node, self.b])
+        self.admin("members", "demote", "b")
+        flags, revoked = issue("b", "b"), issue("former", "b")
+        self.node.start(*issue("a", "a"))
+        self.b.start(*flags)
+        for node in self.nodes:
+            node.await_scrub()
+        self.admin("tls", "revoke", f"{certs}/former.crt")
+        self.b.kill()
+        for node, key in zip(self.nodes, ("row-00500", "row-02500"), strict=True):
+            self.damage(node, key)
+        # A write finds the damage. A scrub would first write a checkpoint.
+        with suppress(Rejected, ConnectionError):
+            self.node.request("PUT", f"{COLLECTION}/documents/row-00500", {})
+        self.await_log(self.node, "no other member can provide")
+        self.b.start(*revoked)
+        outcome = self.await_log(self.b, "repaired the damaged files|no other member can provide")
+        self.assertNotIn("repaired", outcome[0])
+        self.b.start(*flags)
+        for node in self.nodes:
+            self.await_repair(node)
+
+    def test_failed_read_starts_the_repair(self):
+        self.fill([self.node, self.b])
+        self.b.start()
+        self.b.await_scrub()
+        self.damage(self.b, "row-01500")
+        self.assertRaises(Rejected, self.b.request, "GET", f"{COLLECTION}/documents/row-01500?consistency=stale")
+        self.await_repair(self.b)
+        self.check(self.b)
+
     def test_changed_range_is_replayed_by_a_member(self):
         self.fill([self.node, self.b, self.c])
         self.b.verify()
@@ -151,6 +192,8 @@ class OnlyVoter(Case):
         rebuilt = self.cli("rebuild", "--json", "--accept-lost-events", f"--data={self.node.data}")
         (lost,) = json.loads(rebuilt.stdout)["lost_events"]
         self.assertEqual(restored, [lost])
+        repeated = self.cli("rebuild", "--json", "--accept-lost-events", f"--data={self.node.data}")
+        self.assertEqual(json.loads(repeated.stdout)["lost_events"], [lost])
         self.assertLess(lost["last"] - lost["first"], 20)
         self.assertEqual(len(self.node.files("damaged/*/*.segment")), 1)
         for node in (self.node, self.new):

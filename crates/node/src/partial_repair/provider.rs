@@ -9,7 +9,7 @@ use environment::channel::oneshot;
 use environment::{BoxFuture, Environment, Instant};
 use host::Registry;
 use machine::log::codec::Codec;
-use machine::{Catalog, Machine, Stop};
+use machine::{Catalog, Stop};
 use parking_lot::Mutex;
 use store::log::{Identity, Log, LogOptions};
 use store::snapshot::{Reader, Snapshots};
@@ -17,7 +17,7 @@ use store::state::{Frozen, View};
 use store::streams;
 
 use super::messages::{Request, Version};
-use super::replay::{Error, Rows};
+use super::replay::{Error, Rows, current_security};
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::peer::certificate_mismatch;
 use crate::peer::frames::Hello;
@@ -74,8 +74,9 @@ impl Provider {
             .lifecycle
             .state_directory(context.lifecycle.metadata().generation);
         Frozen::has_files(&state).then_some(())?;
-        let machine = (0..BASES).find_map(|base| Machine::load(&*provider.0.base(base).ok()?).ok());
-        let catalog = machine.map(|machine| machine.catalog().clone());
+        let log = provider.0.log().ok();
+        let read = |base| current_security(&provider.0.base(base).ok()?, registry, log.as_ref()?).ok();
+        let catalog = (0..BASES).find_map(read);
         match &catalog {
             Some(catalog) => tls::enforce(context.environment, catalog, &mut Default::default()),
             None if context.environment.network.own_certificate().is_some() => return None,

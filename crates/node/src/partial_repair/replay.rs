@@ -6,7 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use environment::TaskGroup;
 use host::Registry;
-use machine::{CheckpointMeta, Index, Row, RowSums, SYSTEM_TABLE, StateRead, TableId};
+use machine::log::codec::Codec;
+use machine::{
+    Body, Catalog, Change, CheckpointMeta, Entry, Index, Machine, Row, RowSums, SYSTEM_TABLE, StateRead, Subject,
+    TableId,
+};
 use store::EntryTxn;
 use store::log::Log;
 use store::state::{Frozen, RowRange, State, StateOptions, View};
@@ -44,40 +48,8 @@ impl Rows {
 
     /// Applies the entries up to `last` in memory. Fails if one of them needs a damaged block. Blocks.
     pub fn replayed(self, registry: &Registry, log: &Log, last: Index) -> Result<Rows, Error> {
-        let (backend, end) = (
-            Arc::new(Frozen::new(self.base.clone())),
-            log.last().unwrap_or_default().0,
-        );
-        let mut player = Player::with_state(
-            registry,
-            State::open(
-                backend.clone(),
-                StateOptions {
-                    cache_bytes: CACHE_BYTES,
-                },
-            ),
-        )?;
-        let mut members = checkpoint::load_members(&*self.base)?;
-        if last > end {
-            return Err(format!("its log ends at entry {end}").into());
-        }
-        player.skip(player::skips(log, player.machine.applied(), end)?);
-        while player.machine.applied() < last {
-            let records = log.read(player.machine.applied().next(), last.next(), APPEND_BYTES_MAX)?;
-            if records.is_empty() || TaskGroup::current().is_some_and(|tasks| tasks.is_cancelled()) {
-                return Err("the replay was interrupted".into());
-            }
-            for record in records {
-                let committed = Committed::read(record.clone())?;
-                if matches!(committed.payload, CommittedPayload::Members(_)) {
-                    members = Some(MembersRow(record));
-                }
-                player.apply_committed(committed)?;
-                if player.state.dirty_bytes() > CHANGED_BYTES_MAX {
-                    return Err("the replay changes too many rows".into());
-                }
-            }
-        }
+        let backend = Arc::new(Frozen::new(self.base.clone()));
+        let (mut player, members) = play(backend.clone(), &*self.base, registry, log, last)?;
         player.machine.save(&mut EntryTxn::new(&mut player.state));
         let mut sums = RowSums::default();
         player.state.scan(SYSTEM_TABLE, &[], None, false, &mut |key, row| {
@@ -136,4 +108,75 @@ impl Rows {
             }),
         }
     }
+}
+
+/// Returns a catalog with the TLS settings and the revocations of the log's end. It applies as few entries as it can, because a later
+/// one may need the damaged block. Blocks.
+pub fn current_security(base: &Arc<dyn View>, registry: &Registry, log: &Log) -> Result<Arc<Catalog>, Error> {
+    let catalog_at = |last| {
+        let (player, _) = play(Arc::new(Frozen::new(base.clone())), &**base, registry, log, last)?;
+        Ok::<_, Error>(player.machine.catalog().clone())
+    };
+    let (machine, end) = (Machine::load(&**base)?, log.last().unwrap_or_default().0);
+    let (mut next, mut last_request) = (machine.applied().next(), None);
+    while next <= end {
+        let records = log.read(next, end.next(), APPEND_BYTES_MAX)?;
+        next = records.last().ok_or("the log has a gap")?.index.next();
+        for record in records {
+            let committed = Committed::read(record)?;
+            if let Some(entry) = committed.machine_entry().map(Entry::from_bytes).transpose()?
+                && matches!(entry.body.bare(), Body::PlanSecurity(_) | Body::ChangeRevocation(_))
+            {
+                last_request = Some(committed.index);
+            }
+        }
+    }
+    let catalog = last_request.map_or_else(|| Ok(machine.catalog().clone()), catalog_at)?;
+    let is_open = |change: &Change| matches!(change.subject, Subject::Security(_)) && !change.stage.is_final();
+    if machine.applied() < end && catalog.changes.values().any(is_open) {
+        return catalog_at(end);
+    }
+    Ok(catalog)
+}
+
+/// Applies the entries up to `last` to a `backend` with the rows of `base`. Also returns the resulting membership.
+fn play(
+    backend: Arc<Frozen>,
+    base: &dyn View,
+    registry: &Registry,
+    log: &Log,
+    last: Index,
+) -> Result<(Player, Option<MembersRow>), Error> {
+    let end = log.last().unwrap_or_default().0;
+    let mut player = Player::with_state(
+        registry,
+        State::open(
+            backend,
+            StateOptions {
+                cache_bytes: CACHE_BYTES,
+            },
+        ),
+    )?;
+    let mut members = checkpoint::load_members(base)?;
+    if last > end {
+        return Err(format!("its log ends at entry {end}").into());
+    }
+    player.skip(player::skips(log, player.machine.applied(), end)?);
+    while player.machine.applied() < last {
+        let records = log.read(player.machine.applied().next(), last.next(), APPEND_BYTES_MAX)?;
+        if records.is_empty() || TaskGroup::current().is_some_and(|tasks| tasks.is_cancelled()) {
+            return Err("the replay was interrupted".into());
+        }
+        for record in records {
+            let committed = Committed::read(record.clone())?;
+            if matches!(committed.payload, CommittedPayload::Members(_)) {
+                members = Some(MembersRow(record));
+            }
+            player.apply_committed(committed)?;
+            if player.state.dirty_bytes() > CHANGED_BYTES_MAX {
+                return Err("the replay changes too many rows".into());
+            }
+        }
+    }
+    Ok((player, members))
 }
