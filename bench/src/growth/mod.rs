@@ -20,6 +20,7 @@ mod network;
 mod queue;
 mod restart;
 mod scans;
+mod scrub;
 mod space;
 mod stages;
 mod streams;
@@ -103,6 +104,8 @@ enum Benchmark {
     Scans,
     /// The rate at which due timers fire
     Timers,
+    /// Writes while the node verifies its data
+    Scrub,
     /// Disk use after ten overwrites of each row
     Space,
     /// The size of a backup snapshot after changing 1% of the rows
@@ -185,6 +188,8 @@ pub struct Arguments {
     #[command(flatten)]
     scans: scans::Scans,
     #[command(flatten)]
+    scrub: scrub::Scrub,
+    #[command(flatten)]
     space: space::Space,
     #[command(flatten)]
     backup: backup::Backup,
@@ -224,6 +229,7 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Benchmark::Http => throughput::run_http(arguments).await?,
             Benchmark::Timers => scans::run_timers(arguments).await?,
             Benchmark::Scans => scans::run(arguments).await?,
+            Benchmark::Scrub => scrub::run(arguments).await?,
             Benchmark::Space => space::run(arguments).await?,
             Benchmark::Backup => backup::run(arguments).await?,
             Benchmark::Capacity => capacity::run(arguments).await?,
