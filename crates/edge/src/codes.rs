@@ -238,8 +238,8 @@ fn explain(failure: &Failure) -> ApiError {
 pub(crate) fn session_expired() -> ApiError {
     ApiError::new(
         Code::SessionExpired,
-        "the session is unknown or no longer retains this sequence number: this attempt was not applied, but an \
-             earlier attempt may have been; check the application's state, then continue in a new session",
+        "the session is unknown, or the reply to this sequence number or key has expired or was erased: this attempt was not \
+             applied, but an earlier attempt may have been; check the application's state, then continue in a new session",
     )
 }
 

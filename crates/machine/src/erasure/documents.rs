@@ -24,6 +24,8 @@ pub const VERSION_DIGITS: usize = 16;
 const VERSIONS_PER_COMMAND: usize = 256;
 /// The number of chunks in the largest file. A command deletes no further version once it has deleted as many.
 const CHUNKS_MAX: u64 = 64;
+/// The fuel that counts towards an entry's budget for each row, in addition to one unit per byte read. The module needs about as much.
+const FUEL_PER_ROW: u64 = 40_000;
 
 /// Returns the common prefix of the keys of a document's versions, as `apps/documents/src/versions.rs` writes them. The
 /// end-to-end test `history_keys_match_the_module` compares the two.
@@ -68,11 +70,13 @@ impl Machine {
             position,
         };
         let mut path = self.command_path(&origin, tables, request, &self.trigger, &*world.txn, world.converter);
-        let ran = erase.run(&mut path, self.time());
+        let mut fuel = FUEL_PER_ROW;
+        let ran = erase.run(&mut path, self.time(), &mut fuel);
         let mut outcome = ran.unwrap_or_else(|misuse| CallOutcome::Trapped(Trap::Misuse(misuse)));
         path.finish_call(&mut outcome);
         let mut writes = path.take_writes();
         drop(path);
+        self.entry_fuel.charge(request.application, position, fuel);
         let outcome = command_outcome(outcome, true)?;
         if let Outcome::Applied(_) = outcome {
             self.commit(&mut writes, &origin, tables, world.txn)?;
@@ -105,9 +109,11 @@ impl Erase {
         })
     }
 
-    fn run(&self, path: &mut WritePath<'_>, now: TimeMs) -> Result<CallOutcome, Misuse> {
+    fn run(&self, path: &mut WritePath<'_>, now: TimeMs, fuel: &mut u64) -> Result<CallOutcome, Misuse> {
         let Erase { collection, id, .. } = self;
-        let current = path.get(collection, id.as_bytes())?.filter(|_| self.until_ms.is_none());
+        let current = path.get(collection, id.as_bytes())?;
+        *fuel += current.as_ref().map_or(0, |row| row.len() as u64);
+        let current = current.filter(|_| self.until_ms.is_none());
         if !self.matches(current.as_deref()) {
             let reason = format!("document {id} of {collection} does not have the given ETag: read it again");
             return Ok(CallOutcome::Refused(refusal("changed", &reason)));
@@ -126,6 +132,10 @@ impl Erase {
             VERSIONS_PER_COMMAND,
             false,
         )?;
+        *fuel += versions
+            .iter()
+            .map(|(_, row)| FUEL_PER_ROW + row.len() as u64)
+            .sum::<u64>();
         versions.retain(|(key, row)| {
             let changed_ms = json::member(row, "changed_ms").and_then(number);
             // A longer key belongs to an id that contains NUL, which 0.2.0 accepted.
@@ -143,6 +153,7 @@ impl Erase {
             }
             chunks += delete_with_file(path, HISTORY_TABLE, &key, &row)?;
         }
+        *fuel += chunks * FUEL_PER_ROW;
         let until_ms = self.until_ms.unwrap_or(now.0);
         Ok(CallOutcome::Done(
             format!(r#"{{"more":{more},"until_ms":{until_ms}}}"#).into(),

@@ -10,16 +10,11 @@ pub use self::documents::{ERASE_COMMAND, VERSION_DIGITS, history_prefix};
 use self::model::Mark;
 pub use self::model::{AdvanceErasure, Erasure, Round};
 use crate::{
-    Catalog, ChangeId, Decision, Failure, FailureCode, Feature, Index, Machine, Outcome, Setting, Stage, StateError,
-    StateTxn, TimeMs,
+    Catalog, ChangeId, Decision, Feature, Index, Machine, Outcome, Setting, Stage, StateError, StateTxn, TimeMs,
 };
 
-/// Returns the outcome that replaces an erased reply. Like that of a purged reply, it is a message with frozen wording.
-fn erased() -> Outcome {
-    let text =
-        "the request was already applied or refused, and its reply was erased (erasure-seconds): it was not run again";
-    Outcome::Failed(Failure::new(FailureCode::SequenceReused, text.to_owned()))
-}
+/// The outcome that replaces an erased reply. Every client knows that the command may have run, and does not send it again.
+const ERASED: Outcome = Outcome::SessionExpired;
 
 impl Erasure {
     fn is_mark_pending(&self) -> bool {
@@ -107,13 +102,13 @@ impl Machine {
     /// Erases a batch of the replies before the mark, and begins the round after the last batch.
     fn erase_replies(&mut self, index: Index, erasure: &mut Erasure, txn: &mut dyn StateTxn) -> Result<(), StateError> {
         let mark = erasure.mark;
-        erasure.keys_from = self.replace_key_replies(erasure.keys_from..mark.keys, &erased(), txn)?;
+        erasure.keys_from = self.replace_key_replies(erasure.keys_from..mark.keys, &ERASED, txn)?;
         if erasure.keys_from < mark.keys {
             return Ok(());
         }
         // A reply that a takeover has copied has an index of the other cluster, which this log may never reach.
         let is_old = |replied: Index| replied <= mark.index || replied > index;
-        self.sessions.erase_replies(&is_old, &erased(), self.position.time);
+        self.sessions.erase_replies(&is_old, &ERASED);
         erasure.round = Some(Round {
             index,
             covers: mark.time,

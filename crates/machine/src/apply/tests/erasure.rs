@@ -1,6 +1,6 @@
 //! Tests of the erasure of stored replies, and of the permanent deletion of a document.
 
-use super::purged_replies::{in_session, is_rejected};
+use super::purged_replies::in_session;
 use super::request_keys::{keyed, send};
 use super::*;
 use crate::erasure::{AdvanceErasure, Round, history_prefix};
@@ -19,6 +19,10 @@ fn advance(run: &mut Run, after_ms: u64) {
 
 fn round(run: &Run) -> Option<Round> {
     run.machine.catalog().erasure?.round
+}
+
+fn is_rejected(run: &mut Run, request: &Request) -> bool {
+    send(run, request.clone()).outcome == Outcome::SessionExpired
 }
 
 fn stores(run: &mut Run, text: &str) -> bool {
@@ -59,6 +63,19 @@ fn erased_reply_keeps_its_key() {
     );
     assert_eq!([&run.table("notes")["a"], &run.table("notes")["b"]], ["three", "four"]);
     assert_eq!(run.machine.digest().rows, run.summed());
+}
+
+#[test]
+fn erased_session_stays_unused() {
+    let mut run = Run::with_notes_at(LEVEL_MAX, &[]);
+    let request = in_session(&mut run, "a one");
+    send(&mut run, request);
+    set(&mut run, Some(100));
+    let since = TimeMs(run.time + 1);
+    advance(&mut run, QUARTER_MS);
+    assert!(round(&run).is_some());
+    let mut sessions = run.machine.sessions.iter_from(std::ops::Bound::Unbounded);
+    assert!(sessions.next().unwrap().1.is_unused_since(since));
 }
 
 #[test]
@@ -161,16 +178,19 @@ fn counts(run: &Run) -> [usize; 3] {
     ["books", "history", "pieces"].map(|name| run.rows.rows.keys().filter(|(id, _)| *id == tables[name]).count())
 }
 
-/// Returns the reply, the refusal's code, or the failure's code.
-fn erase(run: &mut Run, members: &str) -> serde_json::Value {
-    let request = Request {
+fn erasure(members: &str) -> Request {
+    Request {
         request_key: None,
         application: DOCUMENTS.into(),
         command: "erase".into(),
         ..keyed("", &format!("{{{members}}}"))
-    };
+    }
+}
+
+/// Returns the reply, the refusal's code, or the failure's code.
+fn erase(run: &mut Run, members: &str) -> serde_json::Value {
     let parse = |reply: &[u8]| serde_json::from_slice::<serde_json::Value>(reply).unwrap();
-    match send(run, request).outcome {
+    match send(run, erasure(members)).outcome {
         Outcome::Applied(reply) => parse(&reply),
         Outcome::Refused(reply) => parse(&reply)["code"].clone(),
         Outcome::Failed(failure) => failure.code().name().into(),
@@ -203,6 +223,15 @@ fn document_is_erased_from_level_5() {
     assert_eq!(erase(&mut run, r#""collection":"books","id":"b""#)["more"], false);
     assert_eq!(counts(&run), [0, 0, 0]);
     assert_eq!(run.machine.digest().rows, run.summed());
+}
+
+#[test]
+fn erasures_use_the_fuel_budget() {
+    let mut run = with_documents(LEVEL_MAX, 300);
+    // These continuations read a page of versions, and find none to delete.
+    let request = erasure(r#""collection":"books","id":"a","until_ms":1"#);
+    run.entry(Body::RequestsBy(RequestsBy(vec![request; 40]))).unwrap();
+    assert!(run.machine.has_used_budget(DOCUMENTS));
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Sessions {
 
     /// Replaces the replies within `scope`, and marks those without an owner.
     pub(crate) fn replace_replies(&mut self, scope: &Owner, now: TimeMs, replace: &dyn Fn(&mut Reply)) {
-        self.update_replies(now, &|cached| {
+        self.update_replies(Some(now), &|cached| {
             if cached.owner.as_ref().is_some_and(|owner| owner.is_within(scope)) {
                 replace(&mut cached.reply);
                 cached.owner = Some(Owner::PURGED);
@@ -64,9 +64,9 @@ impl Sessions {
         });
     }
 
-    /// Replaces the outcomes of the replies whose index `is_old`.
-    pub(crate) fn erase_replies(&mut self, is_old: &dyn Fn(Index) -> bool, outcome: &Outcome, now: TimeMs) {
-        self.update_replies(now, &|cached| {
+    /// Replaces the outcomes of the replies whose index `is_old`. It does not change the order in which sessions are evicted.
+    pub(crate) fn erase_replies(&mut self, is_old: &dyn Fn(Index) -> bool, outcome: &Outcome) {
+        self.update_replies(None, &|cached| {
             let is_erased = is_old(cached.reply.index) && cached.owner != Some(Owner::PURGED);
             if is_erased {
                 (cached.reply.outcome, cached.owner) = (outcome.clone(), Some(Owner::PURGED));
@@ -75,16 +75,16 @@ impl Sessions {
         });
     }
 
-    /// Calls `update` for every reply. If it returns true, the session counts as used, so that a takeover copies it again.
-    fn update_replies(&mut self, now: TimeMs, update: &dyn Fn(&mut CachedReply) -> bool) {
+    /// Calls `update` for every reply. If it returns true, the session counts as used `now`, so that a takeover copies it again.
+    fn update_replies(&mut self, now: Option<TimeMs>, update: &dyn Fn(&mut CachedReply) -> bool) {
         for (id, session) in &mut self.open {
-            let (before, is_idle) = (session.bytes, super::is_idle(session, now));
+            let (before, used) = (session.bytes, now.filter(|now| !super::is_idle(session, *now)));
             for cached in session.replies.iter_mut() {
                 let old_bytes = reply_bytes(&cached.reply, cached.has_request());
                 if update(cached) {
                     session.bytes =
                         session.bytes.saturating_sub(old_bytes) + reply_bytes(&cached.reply, cached.has_request());
-                    session.used = if is_idle { session.used } else { now };
+                    session.used = used.unwrap_or(session.used);
                     self.dirty.insert(*id);
                 }
             }

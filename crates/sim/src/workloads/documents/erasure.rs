@@ -27,13 +27,13 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
         let first = keyed(put_json(&path, &json!(1)), "first");
         let erase = keyed(HttpRequest::delete(format!("{path}?for_good=true")), "erase");
         for request in [&first, &keyed(put_json(&path, &json!(2)), "second"), &erase] {
-            fails_with(context, request, Code::SequenceReused).await;
+            fails_with(context, request, Code::SessionExpired).await;
         }
         let versions = HttpRequest::get(format!("{path}/versions"));
         let is_gone = || fails_with(context, &versions, Code::RowNotFound);
         ensure(is_gone().await, NO_VERSIONS, || format!("{path} has some"))?;
         // If the reply is never erased, the run reports a liveness failure.
-        while !fails_with(context, &first, Code::SequenceReused).await {
+        while !fails_with(context, &first, Code::SessionExpired).await {
             ensure(is_gone().await, NOT_REPEATED, || format!("{path} exists again"))?;
             context.pause().await;
         }
