@@ -289,23 +289,26 @@ pub(super) async fn delete_one(
     UrlPath((collection, id)): UrlPath<(String, String)>,
     mut request: Request,
 ) -> Result<Response, ApiError> {
-    // Released nodes ignore all parameters of this route, so others are not rejected.
-    match parameter_bytes(request.uri(), "for_good").as_deref() {
-        None | Some(b"false") => {
-            let parameters = DocumentParameters::default();
-            write_one(&api, &collection, Some(id), DocumentHow::Delete, parameters, request).await
-        }
-        Some(b"true") => {
-            let Ok(context) = request.extract_parts::<RequestContext>().await;
+    // Released nodes ignore all parameters of this route, so neither others nor other values are rejected.
+    let is_true = |value: &[u8]| {
+        ["true", "yes", "1"]
+            .iter()
+            .any(|it| value.eq_ignore_ascii_case(it.as_bytes()))
+    };
+    if parameter_bytes(request.uri(), "for_good")
+        .as_deref()
+        .is_some_and(is_true)
+    {
+        let Ok(context) = request.extract_parts::<RequestContext>().await;
+        if service::needs_erase(&api, &context, (&collection, &id)).await? {
             preconditions::reject_others(request.headers(), &[header::IF_MATCH])?;
             let if_match = entity_tags(request.headers(), &header::IF_MATCH)?;
             let index = service::erase(&api, &context, (&collection, &id), if_match).await?;
-            Ok((StatusCode::NO_CONTENT, [(INDEX_HEADER, HeaderValue::from(index.0))]).into_response())
+            return Ok((StatusCode::NO_CONTENT, [(INDEX_HEADER, HeaderValue::from(index.0))]).into_response());
         }
-        Some(_) => Err(ApiError::malformed(
-            "for_good must be true or false; the request had no effect",
-        )),
     }
+    let parameters = DocumentParameters::default();
+    write_one(&api, &collection, Some(id), DocumentHow::Delete, parameters, request).await
 }
 
 /// Write multiple documents

@@ -9,6 +9,7 @@ use super::as_unknown_collection;
 use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
 use crate::documents::collections::{APPLICATION, manifest};
+use crate::documents::versions::History;
 use crate::service::{Api, RequestContext};
 
 #[derive(Serialize)]
@@ -25,6 +26,29 @@ struct Erase<'a> {
 struct Erased {
     more: bool,
     until_ms: u64,
+}
+
+/// Returns whether a permanent deletion must use [`erase`]. If the level or the caller's permissions do not allow that, an ordinary
+/// deletion is sufficient unless it would leave a version. Released nodes performed one in any case.
+pub(crate) async fn needs_erase(
+    api: &Api,
+    context: &RequestContext,
+    (collection, id): (&str, &str),
+) -> Result<bool, ApiError> {
+    let (principal, command) = (context.principal(), Erase::of(collection, id, None).command()?);
+    let (catalog, caller) = (api.cluster.catalog(), principal.caller.as_ref());
+    let permission = catalog.permission_to_send(caller, APPLICATION, ERASE_COMMAND, &command.payload);
+    if catalog.has(Feature::Erasure) && catalog.allows(caller, &permission.action()) {
+        return Ok(true);
+    }
+    let Some(rules) = manifest::rules_of(api, &api.fresh_catalog().await?.1, collection)? else {
+        return Ok(false);
+    };
+    if rules.versions.is_some_and(|count| count > 0) || rules.versions_for_ms.is_some() {
+        return Ok(true);
+    }
+    let earlier = History::new(collection, id, None).read_page(api, None, Some(1)).await?;
+    Ok(!earlier.documents.is_empty())
 }
 
 /// Returns the index of the last deletion. Only the first command has the request's session or key. Its stored reply lets a
@@ -44,12 +68,7 @@ pub(crate) async fn erase(
         return Err(ApiError::new(Code::ChangeRefused, detail));
     }
     manifest::check_name(collection)?;
-    let mut erase = Erase {
-        collection,
-        id,
-        if_match,
-        until_ms: None,
-    };
+    let mut erase = Erase::of(collection, id, if_match);
     let first = Command {
         idempotency_key: context.idempotency_key()?,
         request_key: context.request_key()?,
@@ -64,7 +83,16 @@ pub(crate) async fn erase(
     Ok(index)
 }
 
-impl Erase<'_> {
+impl<'a> Erase<'a> {
+    fn of(collection: &'a str, id: &'a str, if_match: Option<Vec<String>>) -> Erase<'a> {
+        Erase {
+            collection,
+            id,
+            if_match,
+            until_ms: None,
+        }
+    }
+
     fn command(&self) -> Result<Command, ApiError> {
         let payload = serde_json::to_vec(self).map_err(|error| ApiError::malformed(error.to_string()))?;
         Ok(Command::new(APPLICATION, ERASE_COMMAND, payload))
@@ -86,8 +114,8 @@ async fn send(api: &Api, context: &RequestContext, command: Command) -> Result<(
 /// Replaces an error that would suggest that the request had no effect.
 fn interrupted(error: ApiError) -> ApiError {
     let detail = format!(
-        "the document was deleted, but the deletion of its versions was interrupted by the error {}: repeat the request to \
-         complete it",
+        "the document was deleted, but the deletion of its versions was interrupted by the error {}: repeat the request, \
+         without If-Match, to complete it",
         error.code()
     );
     ApiError::new(Code::OutcomeUnknown, detail)

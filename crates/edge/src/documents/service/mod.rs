@@ -10,7 +10,7 @@ use machine::Index;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-pub(super) use self::erase::erase;
+pub(super) use self::erase::{erase, needs_erase};
 pub(super) use self::write::write;
 use super::collections::{APPLICATION, manifest, permanent_drop};
 use crate::codes::ApiError;

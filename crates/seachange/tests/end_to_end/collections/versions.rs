@@ -69,7 +69,6 @@ async fn permanent_deletion_leaves_no_rows() {
         node.request("DELETE", &path, headers, "").await.status
     };
     assert_eq!(erase("a", &[("if-match", "\"other\"")]).await, 412);
-    assert_eq!(node.json("DELETE", "/books/documents/a?for_good=yes", "").await.0, 400);
     assert_eq!(node.json("DELETE", "/films/documents/a?for_good=true", "").await.0, 404);
     for _ in 0..2 {
         assert_eq!(erase("a", &[("idempotency-key", "k"), ("if-match", "*")]).await, 204);
@@ -91,11 +90,20 @@ async fn permanent_deletion_leaves_no_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "requires release 0.2.0"]
-async fn permanent_deletion_requires_level_5() {
+async fn only_erasing_versions_requires_level_5() {
     let environment = environment::real::environment();
-    let cluster = upgraded_from_0_2_0(&environment, &[("/books/documents/a", "{}")]).await;
+    let puts = [
+        ("/books", r#"{"versions": 2}"#),
+        ("/books/documents/a", "{}"),
+        ("/films/documents/a", "{}"),
+    ];
+    let cluster = upgraded_from_0_2_0(&environment, &puts).await;
     let node = Node::first(&cluster, &environment);
-    let (_, problem) = node.json("DELETE", "/books/documents/a?for_good=true", "").await;
-    assert_eq!(problem["code"], "change_refused");
-    node.ok("GET", "/books/documents/a", "").await;
+    for value in ["true", "1"] {
+        let path = format!("/books/documents/a?for_good={value}");
+        assert_eq!(node.json("DELETE", &path, "").await.1["code"], "change_refused");
+    }
+    for path in ["/books/documents/a?for_good=no", "/films/documents/a?for_good=true"] {
+        assert_eq!(node.request("DELETE", path, &[], "").await.status, 204, "{path}");
+    }
 }
