@@ -95,7 +95,7 @@ class Erasure(unittest.TestCase):
 
         self.assertEqual(self.node.call("GET", f"{PEOPLE}/count")["count"], 0)
         status, problem = self.keyed_write()
-        self.assertEqual((status, problem["code"]), (409, "sequence_reused"))
+        self.assertEqual((status, problem["code"]), (410, "session_expired"))
         self.assertEqual(self.node.call("GET", f"{PEOPLE}/count")["count"], 0)
         for node in self.nodes:
             node.verify()
@@ -139,3 +139,20 @@ class Erasure(unittest.TestCase):
         self.node.until("the end of the finding", lambda: not self.overdue_trims(), interval=0.5)
         events = self.node.call("GET", f"/v1/streams/{stream}?from=3")["events"]
         self.assertEqual([event["offset"] for event in events], [3])
+
+    def test_absent_standby_postpones_the_rewrite(self):
+        standby = Node(self.workspace, "s", "--standby", "--zone=west")
+        standby.start(f"--join={self.node.peer}", variables=self.clock.variables)
+        self.model.put_blobs(self.node, "large")
+        self.model.check(standby)
+        self.node.until("the standby", lambda: self.node.call("GET", "/v1/standby")["can_take_over"])
+        standby.kill()
+        self.node.snapshot()
+        # A rewrite would make the snapshot's files obsolete. The export of lost entries needs that snapshot.
+        self.model.delete(self.node, list(self.model.rows)[:1])
+        blobs = self.node.files("state*/tree/blobs/*")
+        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 3600})
+        self.clock.advance(61)
+        self.node.until("the finding", lambda: "of the standbys lacks" in str(self.node.status()["problems"]))
+        self.assertTrue(blobs)
+        self.assertEqual(self.node.files("state*/tree/blobs/*"), blobs)

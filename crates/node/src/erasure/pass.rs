@@ -7,6 +7,7 @@ use machine::Index;
 use machine::erasure::Round;
 use store::log::{Log, Sealed};
 use store::state::ErasureProgress;
+use store::streams::StreamReader;
 
 use super::status::Obstacle;
 use crate::background::StateWatch;
@@ -23,6 +24,7 @@ pub(crate) struct Files {
     pub maintenance: Maintenance,
     pub group: Group,
     pub log: Log,
+    pub streams: StreamReader,
 }
 
 pub(super) struct Pass {
@@ -51,6 +53,7 @@ pub(super) fn failed(error: impl ToString) -> Obstacle {
 impl Pass {
     /// Begins a pass. The node must have applied the round's entry.
     pub async fn begin(files: &Files, round: Round, patience: Duration) -> Result<Pass, Obstacle> {
+        require_standbys(files, round.index)?;
         // The checkpoint brings the deletions into the state's files.
         files.maintenance.view().await?;
         let backend = files.maintenance.backend().ok_or(StorageError::Stopping)?;
@@ -91,7 +94,8 @@ impl Pass {
         self.replaced_at.get_or_insert(files.watch.now());
         files.maintenance.discard_download();
         self.purge_log(files).await?;
-        if backend.erasure_progress() != ErasureProgress::Done || has_unlisted_files(files)? {
+        let has_pinned_segments = !files.streams.pinned_bytes().is_empty();
+        if backend.erasure_progress() != ErasureProgress::Done || has_pinned_segments || has_unlisted_files(files)? {
             return Err(Obstacle::Reader);
         }
         Ok(())
@@ -120,6 +124,15 @@ impl Pass {
             return Ok(());
         }
         let through = self.last_sealed(files);
+        // The backup's hold is not sufficient, because a full disk releases it.
+        if files
+            .maintenance
+            .log_holds()
+            .backup
+            .is_some_and(|after| after < through)
+        {
+            return Err(Obstacle::Backup);
+        }
         match files.log.purged() {
             // Any write closes the sealed segment, and a purge then deletes it.
             Some((purged, term)) if purged >= through => files.log.purge_through(purged, term, Box::new(drop)),
@@ -128,16 +141,7 @@ impl Pass {
                 files.group.purge(through).await;
             }
         }
-        let awaits_backup = files
-            .maintenance
-            .log_holds()
-            .backup
-            .is_some_and(|after| after < through);
-        Err(if awaits_backup {
-            Obstacle::Backup
-        } else {
-            Obstacle::Member
-        })
+        Err(Obstacle::Member)
     }
 }
 

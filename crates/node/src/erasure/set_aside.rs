@@ -16,11 +16,18 @@ const KINDS: [(&str, &str); 6] = [
     ("log", "salvage-"),
 ];
 
-/// Deletes the logs whose entries this node has received again. Returns the other directories, each of which may have the only
+/// Deletes the replaced states, and the logs whose entries this node has received again. Returns the other directories, each of which may have the only
 /// copy of some data. Blocks.
 pub(super) fn delete_redundant(lifecycle: &Lifecycle) -> io::Result<Vec<PathBuf>> {
     if lifecycle.votes_from().is_none() {
         delete_damaged_logs(lifecycle)?;
+    }
+    // A repair only tries to delete the state that it has replaced.
+    for generation in 0..lifecycle.metadata().generation {
+        let replaced = lifecycle.state_directory(generation);
+        if lifecycle.disk().exists(&replaced)? {
+            lifecycle.disk().remove_dir_all(&replaced)?;
+        }
     }
     let mut left = Vec::new();
     for (parent, prefix) in KINDS {

@@ -68,8 +68,11 @@ pub async fn run(
         let is_postponed = is_early(staggered_bytes, cost_bytes)
             && has_space_to_postpone(pending_bytes, cost_bytes, disk_space.above_reserve())
             && replay_allows_postponing(pending_bytes, cost_bytes, interval_bytes, options.replay_keep_bytes);
+        // Each pass makes all files obsolete. It replaces the snapshots itself, once no promotion needs the older ones.
+        let is_left_to_erasure = !is_low && catalog.erasure.is_some() && !catalog.cluster.standby.counted.is_empty();
         let frees_space = is_low && pending_bytes >= LOG_KEEP_BYTES_MIN
-            || retains_garbage(&maintenance, &disk_space, watch.now() - quiet_since >= QUIET_AFTER);
+            || !is_left_to_erasure
+                && retains_garbage(&maintenance, &disk_space, watch.now() - quiet_since >= QUIET_AFTER);
         let is_due = staggered_bytes >= interval_bytes && !is_postponed
             || frees_space
             || is_alone && (snapshot_store.lacks_segments() || has_wrong_kind(&maintenance, &disk_space));

@@ -349,9 +349,9 @@ impl Maintenance {
         is_retaining
     }
 
-    /// Retains the log after the entry `after` for the continuous backup, or releases it.
-    pub(crate) fn hold_log_for_backup(&self, after: Option<Index>) {
-        self.0.retained.hold_for_backup(after);
+    /// Records that the continuous backup lacks the log after the entry `awaited`. Retains it if `retains`, or else releases it.
+    pub(crate) fn hold_log_for_backup(&self, awaited: Option<Index>, retains: bool) {
+        self.0.retained.hold_for_backup(awaited, retains);
     }
 
     pub(crate) fn log_holds(&self) -> LogHolds {

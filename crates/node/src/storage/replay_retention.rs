@@ -30,6 +30,8 @@ struct Purges {
     pinned: Option<Index>,
     /// Index after which the log is retained for the continuous backup.
     backup: Option<Index>,
+    /// Index after which the backup lacks the log, even if that is not retained.
+    awaited: Option<Index>,
     /// Index up to which Raft has requested a purge.
     requested: Index,
 }
@@ -44,7 +46,7 @@ impl Purges {
     }
 }
 
-/// The entries after which the log is retained, by purpose.
+/// The entries after which the log is needed, by purpose.
 pub struct LogHolds {
     pub replay: Option<Index>,
     pub backup: Option<Index>,
@@ -55,7 +57,7 @@ impl ReplayRetention {
         let purges = self.0.purges.lock();
         LogHolds {
             replay: purges.pinned,
-            backup: purges.backup,
+            backup: purges.awaited,
         }
     }
 
@@ -120,8 +122,10 @@ impl ReplayRetention {
         Ok(())
     }
 
-    /// Retains the log after the entry `after` for the continuous backup, or releases it.
-    pub fn hold_for_backup(&self, after: Option<Index>) {
+    /// Records that the continuous backup lacks the log after the entry `awaited`. Retains it if `retains`, or else releases it.
+    pub fn hold_for_backup(&self, awaited: Option<Index>, retains: bool) {
+        self.0.purges.lock().awaited = awaited;
+        let after = awaited.filter(|_| retains);
         if std::mem::replace(&mut self.0.purges.lock().backup, after) != after {
             self.purge_allowed();
         }

@@ -149,6 +149,7 @@ fn start_erasure_task(node: &Arc<Handle>) {
             maintenance: node.maintenance.clone(),
             group: node.group.clone(),
             log: node.log.clone(),
+            streams: node.streams.clone(),
         };
         erasure::task::run(files, node.erasure.clone())
     });

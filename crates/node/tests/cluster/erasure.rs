@@ -1,10 +1,12 @@
 //! Erasure on complete nodes: its schedule, and the data that it must not delete. `testing/storage` covers the state's files.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use machine::{Body, ChangeSetting, ProblemKind, Setting};
 use sim_world::{BucketFault, Rng, SimBucket};
 
+use crate::full_disk::limit_disk;
 use crate::simulation::{HOST, simulate};
 use crate::world::{Member, World, stop};
 
@@ -130,6 +132,7 @@ fn log_awaits_its_backup() {
     simulate(async {
         let (mut world, bucket) = (World::new(), SimBucket::new(Rng::new(1, "bucket")));
         let store = bucket.client(HOST, &world.environment);
+        let (free, _) = limit_disk(&mut world, u64::MAX);
         world.configure = Box::new(move |config| {
             config.backup = Some(node::backup::Options {
                 store: store.clone(),
@@ -148,8 +151,11 @@ fn log_awaits_its_backup() {
         bucket.state().fault = BucketFault::Down;
         world.add(&[&a], SECRET).await;
         world.wait_for("the finding", || is_overdue(&a, "backup")).await;
+        // A full disk releases the backup's hold on the log.
+        free.store(world.maintenance.disk_reserve_bytes - 1, Ordering::Relaxed);
         world.pass_erasure_time().await;
         assert!(world.logs_secret("a"));
+        free.store(u64::MAX, Ordering::Relaxed);
         bucket.state().fault = BucketFault::Sound;
         world
             .wait_for("the erasure", || !world.logs_secret("a") && !is_overdue(&a, ""))

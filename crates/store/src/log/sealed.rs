@@ -1,7 +1,7 @@
 //! Closes the active segment early, so that a purge can delete all records that the log has now.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use environment::Disk;
 use machine::Index;
@@ -13,7 +13,8 @@ use super::Log;
 pub struct Sealed {
     /// No record in those segments has a higher index.
     pub last: Index,
-    paths: Vec<PathBuf>,
+    /// The newest of them. Segments are numbered in the order of their creation.
+    last_path: Option<PathBuf>,
 }
 
 impl Sealed {
@@ -22,9 +23,16 @@ impl Sealed {
     /// # Errors
     /// Returns any I/O error.
     pub fn exists(&self, disk: &dyn Disk) -> io::Result<bool> {
-        self.paths
-            .iter()
-            .try_fold(false, |found, path| Ok(found || disk.exists(path)?))
+        let Some((last, directory)) = self
+            .last_path
+            .as_deref()
+            .and_then(|path| path.parent().map(|it| (path, it)))
+        else {
+            return Ok(false);
+        };
+        // The directory is listed, because the deletion of an earlier segment may have failed.
+        let is_sealed = |path: &Path| path.extension() == last.extension() && path <= last;
+        Ok(disk.list(directory)?.iter().any(|entry| is_sealed(&entry.path)))
     }
 }
 
@@ -36,7 +44,7 @@ impl Log {
         memory.is_sealed = true;
         Sealed {
             last: memory.last().unwrap_or_default().0,
-            paths: memory.segments().into_iter().map(|segment| segment.0).collect(),
+            last_path: memory.segments().into_iter().map(|segment| segment.0).max(),
         }
     }
 }

@@ -33,9 +33,9 @@ pub(super) async fn run(uploader: Uploader) {
             warn!("too much of the log is waiting for the backup: it may be purged, which leaves a gap in the backup");
         }
         is_released = !fits;
-        let is_useful = wanted >= purged && !progress.lock().has_conflict;
+        let retains = fits && !progress.lock().has_conflict;
         uploader
             .maintenance
-            .hold_log_for_backup((fits && is_useful).then_some(wanted));
+            .hold_log_for_backup((wanted >= purged).then_some(wanted), retains);
     }
 }

@@ -399,7 +399,7 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
     // Retention must be set up before the Raft library purges any entries.
     let retained = ReplayRetention::new(log.clone(), snapshot_store, config.maintenance.replay_keep_bytes);
     if config.backup.is_some() {
-        retained.hold_for_backup(Some(log.purged().map(|(purged, _)| purged).unwrap_or_default()));
+        retained.hold_for_backup(Some(log.purged().map(|(purged, _)| purged).unwrap_or_default()), true);
     }
     if retained.is_enabled() {
         retained.update(shared.machine.catalog()).map_err(other)?;

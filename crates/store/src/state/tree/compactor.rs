@@ -226,15 +226,17 @@ impl Compactor {
     fn can_erase(&self, version: &Version) -> bool {
         self.shared.erasure_work(version).is_some_and(|files| {
             let sizes = files.iter().filter_map(|id| Some(version.blobs.get(id)?.live_bytes()));
-            policy::output_bytes(version, Step::MergeAll) + sizes.min().unwrap_or(0) <= self.budget(true)
+            policy::output_bytes(version, Step::MergeAll) + sizes.min().unwrap_or(0) <= self.budget(false)
         })
     }
 
     /// Merges the levels from `level` on, which contain all but the latest writes, and relocates the stale blob files that fit.
     fn merge_into_base(&mut self, level: usize, load: Load) -> Result<bool, Error> {
         let version = self.shared.version();
+        // An erasure frees no space, so it leaves the reserve alone.
+        let is_urgent = *self.shared.reclaim.lock() == Reclaim::Running;
         let Some(spare) = self
-            .budget(true)
+            .budget(is_urgent)
             .checked_sub(policy::output_bytes(&version, Step::MergeAll))
         else {
             return Ok(false);
