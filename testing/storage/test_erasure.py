@@ -145,7 +145,7 @@ class Erasure(unittest.TestCase):
         standby.start(f"--join={self.node.peer}", variables=self.clock.variables)
         self.model.put_blobs(self.node, "large")
         self.model.check(standby)
-        self.node.until("the standby", lambda: self.node.call("GET", "/v1/standby")["can_take_over"])
+        self.node.until("the standby", lambda: '"counted": true' in json.dumps(self.node.status()))
         standby.kill()
         self.node.snapshot()
         # A rewrite would make the snapshot's files obsolete. The export of lost entries needs that snapshot.

@@ -13,7 +13,8 @@ const COMPONENTS: [&str; 8] = [
 /// Filter directives for third-party libraries. Seachange logs a lost peer once, whereas the Raft library would log
 /// every failed vote request, and every failed replication attempt twice.
 const LIBRARIES: &str = "openraft=warn,openraft::core::raft_core=error,openraft::replication=error,\
-                         openraft::engine::handler::replication_handler=error,fjall=warn,lsm_tree=warn";
+                         openraft::engine::handler::replication_handler=error,fjall=warn,lsm_tree=warn,\
+                         lsm_tree::tree=error";
 
 /// Filter directives for the modules that log an error when Raft stops or a compaction is cancelled, even at a clean
 /// shutdown. After a real failure, the node exits with the cause.
