@@ -132,12 +132,28 @@ impl DropArguments {
         }
         let collection = Collection::for_change(&self.collection, &self.cluster, environment)?;
         let path = collection.path("", &[("for_good", self.permanent.then(|| true.to_string()))]);
-        print_change(
-            &self.cluster,
-            &collection.send(&HttpRequest::delete(path)).await?,
-            outcome,
-        )
+        let response = collection.send(&HttpRequest::delete(path)).await?;
+        if self.permanent {
+            api::print_warnings(remaining_feed(&collection, &self.collection).await.as_slice());
+        }
+        print_change(&self.cluster, &response, outcome)
     }
+}
+
+/// Returns a warning if a collection's feed has events. A drop leaves them for the feed's consumers.
+async fn remaining_feed(collection: &Collection, name: &str) -> Option<String> {
+    let (feed, listed) = (
+        machine::feed_of("documents", name),
+        collection.admin.streams().await.ok()?,
+    );
+    let end = listed
+        .streams
+        .iter()
+        .find(|it| it.name == feed && it.start < it.end)?
+        .end;
+    Some(format!(
+        "the collection's feed still has its documents. To delete them, run: seachange stream trim {feed} --before {end}"
+    ))
 }
 
 /// The fields that the released `CollectionChanged` lacks.
