@@ -156,3 +156,11 @@ class Erasure(unittest.TestCase):
         self.node.until("the finding", lambda: "of the standbys lacks" in str(self.node.status()["problems"]))
         self.assertTrue(blobs)
         self.assertEqual(self.node.files("state*/tree/blobs/*"), blobs)
+
+    def test_open_conversion_is_overdue(self):
+        self.node.call("PUT", f"{PEOPLE}/documents/ada", {"name": MARKER})
+        self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 3600})
+        programs = "--up=del(.name)", "--down=."
+        self.workspace.run("collection", "convert", "people", "{}", *programs, f"--at={self.node.http}")
+        self.clock.advance(61)
+        self.node.until("the finding", lambda: "conversion of collection people" in str(self.node.status()))

@@ -54,6 +54,15 @@ impl Catalog {
             (change.stage == Stage::Switched && has_values && is_late).then_some((name.as_str(), id))
         })
     }
+
+    /// Returns the tables whose open conversion has retained replaced values for its revert for longer than the erasure time.
+    pub fn overdue_conversions(&self, now: TimeMs) -> impl Iterator<Item = &str> {
+        let open = self.steps.values().flat_map(|steps| &steps.detached);
+        open.filter_map(move |(table, running)| {
+            let since = running.since.max(self.erasure?.since);
+            (since.0.saturating_add(self.erasure_ms()?) < now.0).then_some(table.as_str())
+        })
+    }
 }
 
 impl Machine {

@@ -141,7 +141,7 @@ impl Pass {
                 files.group.purge(through).await;
             }
         }
-        Err(Obstacle::Member)
+        Err(Obstacle::Purge)
     }
 }
 

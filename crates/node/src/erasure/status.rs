@@ -27,6 +27,8 @@ pub(super) enum Obstacle {
     Backup,
     #[error("a member still needs its log or its snapshot")]
     Member,
+    #[error("its old log segments have not been deleted yet")]
+    Purge,
     #[error("a download, an upload or a read view still uses its old files")]
     Reader,
     #[error("{} may have the only copy of some data, so delete that directory if you do not need it", .0.display())]
@@ -77,9 +79,15 @@ impl Status {
                  erasure-seconds: finalize it"
             )
         });
+        let conversions = catalog.overdue_conversions(now).map(|collection| {
+            format!(
+                "the conversion of collection {collection} has retained replaced values for its revert for more than \
+                 erasure-seconds: finalize it"
+            )
+        });
         let trims = trims::overdue(streams, self.retention, catalog, now);
         let trims = trims.iter().take(REPORTED_TRIMS_MAX).map(OverdueTrim::message);
-        let messages = own.into_iter().chain(migrations).chain(trims);
+        let messages = own.into_iter().chain(migrations).chain(conversions).chain(trims);
         messages
             .map(|message| ProblemKind::ErasureOverdue.with(message))
             .collect()

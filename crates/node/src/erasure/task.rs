@@ -30,7 +30,7 @@ pub(crate) async fn run(files: Files, status: Arc<Status>) {
     let watch = files.watch.clone();
     watch.state.changed.until(|| watch.catalog().erasure.is_some()).await;
     let mut eraser = Eraser {
-        record: Record::read(files.maintenance.lifecycle()).unwrap_or_default(),
+        record: Record::read(files.maintenance.lifecycle()).unwrap_or_else(|| first_record(&files)),
         files,
         pass: None,
     };
@@ -48,6 +48,22 @@ pub(crate) async fn run(files: Files, status: Arc<Status>) {
         };
         status.publish(eraser.record.erased, obstacle);
     }
+}
+
+/// Returns the record of a node that has had no pass. If it has received its state, the sender reports any older values. Blocks.
+fn first_record(files: &Files) -> Record {
+    let lifecycle = files.maintenance.lifecycle();
+    let round = files.watch.catalog().erasure.and_then(|erasure| erasure.round);
+    let Some(round) = round.filter(|_| lifecycle.metadata().generation > 0) else {
+        return Record::default();
+    };
+    let record = Record {
+        erased: round.covers,
+        ..Record::default()
+    };
+    // Without the file, each restart would postpone the finding. The first pass writes it in any case.
+    record.write(lifecycle).ok();
+    record
 }
 
 impl Eraser {

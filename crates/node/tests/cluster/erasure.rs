@@ -85,6 +85,22 @@ async fn with_secret(world: &World) -> Member {
 }
 
 #[test]
+fn new_node_is_not_overdue() {
+    simulate(async {
+        let world = World::new();
+        let a = with_secret(&world).await;
+        world.set_erasure(&[&a]).await;
+        world.pass_erasure_time().await;
+        let b = world.start("b", &[1], Some("a")).await;
+        for _ in 0..SECONDS * 10 {
+            assert!(!is_overdue(&b, ""));
+            world.environment.sleep(Duration::from_millis(100)).await;
+        }
+        assert!(world.exists(&world.data("b").join(node::ERASED_FILE)));
+    });
+}
+
+#[test]
 fn restart_does_not_repeat_a_pass() {
     simulate(async {
         let world = World::new();
