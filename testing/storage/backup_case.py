@@ -15,9 +15,9 @@ from node import Node, Workspace
 TIERED = ("--config=remote.storage.enable=true", "--config=local.retention.bytes=1")
 
 
-def flip(path: Path) -> None:
+def flip(path: Path, at: int | None = None) -> None:
     content = bytearray(path.read_bytes())
-    content[len(content) // 2] ^= 1
+    content[len(content) // 2 if at is None else at] ^= 1
     path.write_bytes(content)
 
 

@@ -114,7 +114,7 @@ class Cluster(Case):
         self.assertNotIn("repaired", outcome[0])
         self.b.start(*flags)
         for node in self.nodes:
-            self.await_repair(node)
+            self.await_log(node, "repaired the damaged files|installed a snapshot")
 
     def test_failed_read_starts_the_repair(self):
         self.fill([self.node, self.b])
@@ -166,6 +166,48 @@ class Cluster(Case):
             self.check_records(node, 0, self.count)
             self.check(node)
 
+    def test_segment_is_spliced_from_damaged_copies(self):
+        self.fill([self.node, self.b])
+        self.kill()
+        for node, at in zip(self.nodes, (1000, -1000), strict=True):
+            flip(self.segment(node), at)
+            node.start()
+        for node in self.nodes:
+            self.await_log(node, "repaired the damaged files|installed a snapshot")
+        for node in self.nodes:
+            self.check_records(node, 0, self.count)
+
+    def test_accepted_loss_is_reported_and_destroys_no_copy(self):
+        def reporting():
+            problems = {node.name: node.status().get("problems", []) for node in self.nodes}
+            return {name for name, listed in problems.items() if "has lost" in str(listed)}
+
+        self.fill([self.node, self.b, self.c])
+        self.kill()
+        segment = self.segment(self.node)
+        intact = segment.read_bytes()
+        flip(segment)
+        self.node.start()
+        self.await_log(self.node, "Start the members that are down")
+        self.node.kill()
+        self.cli("rebuild", "--accept-lost-events", f"--data={self.node.data}")
+        for node in self.nodes:
+            node.start()
+        self.assertEqual(reporting(), {"a"})
+
+        # Only the node with the loss can provide a snapshot.
+        self.b.kill()
+        self.c.kill()
+        for path in self.b.files("state*/tree/*/*") | self.b.files("snapshots/files-*/tables/*"):
+            path.write_bytes(bytes(path.stat().st_size))
+        self.b.start()
+        self.await_log(self.b, "installed a snapshot")
+        self.assertEqual([path.read_bytes() for path in self.b.files("damaged/*/*")], [intact])
+
+        self.c.start()
+        shutil.rmtree(self.node.data / "damaged")
+        self.assertEqual(reporting(), {"b"})
+
 
 class OnlyVoter(Case):
     def setUp(self):
@@ -201,6 +243,11 @@ class OnlyVoter(Case):
             self.check(node)
             self.check_records(node, 0, lost["first"])
             self.check_records(node, lost["last"] + 1, self.count)
+
+        self.node.kill()
+        flip(self.segment(self.node), 1000)
+        self.cli("rebuild", "--accept-lost-events", f"--data={self.node.data}")
+        self.assertEqual(len(self.node.files("damaged/*/*")), 2)
 
     def test_deleted_segments_come_from_the_copy(self):
         self.node.kill()

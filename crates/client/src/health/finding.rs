@@ -56,6 +56,7 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::StandbyNotReady
             | C::ChangeWaiting
             | C::ErasureOverdue
+            | C::EventsLost
     )
 }
 
@@ -74,7 +75,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::BackupRetrying | C::BackupDamaged => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
-        C::TimersHeld | C::ApplierBusy | C::ErasureOverdue => Warning,
+        C::TimersHeld | C::ApplierBusy | C::ErasureOverdue | C::EventsLost => Warning,
         C::TopologyDeviation => Warning,
         C::LeaderDisplaced => Info,
         C::StandbyLagExceeded => Critical,
@@ -163,6 +164,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::StandbyLagExceeded => SUSPENSION_REMEDY,
         C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
         C::ErasureOverdue => "follow the instructions in the cause, and see docs/guides/erasing-data.md",
+        C::EventsLost => "follow the instructions in the cause, and see docs/runbooks/damaged-node.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => TIMERS_REMEDY,

@@ -140,6 +140,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
         ProblemKind::ApplierBusy => HealthCode::ApplierBusy,
         ProblemKind::ErasureOverdue => HealthCode::ErasureOverdue,
+        ProblemKind::EventsLost => HealthCode::EventsLost,
         ProblemKind::TaskFailing => HealthCode::TaskFailing,
         ProblemKind::MemberStalled => HealthCode::MemberStalled,
         ProblemKind::CommitsStalled => HealthCode::CommitsStalled,

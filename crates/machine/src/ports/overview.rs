@@ -148,6 +148,8 @@ pub enum ProblemKind {
     SnapshotTooLarge,
     /// Deleted values may have been stored for longer than the erasure time.
     ErasureOverdue,
+    /// Placeholders have replaced events on a node, which other members may still have.
+    EventsLost,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

@@ -21,8 +21,8 @@ use tracing::info;
 
 pub use self::provider::Provider;
 use self::sources::Sources;
-use crate::storage::checkpoint;
 use crate::storage::repair::{RepairContext, RepairError, log_positions};
+use crate::storage::{checkpoint, lost_events};
 use crate::tiering::LostEvents;
 
 /// The circumstances of a repair.
@@ -110,7 +110,12 @@ async fn repair(
         segments::accept_loss(context, &missing, &machine)?;
         lifecycle.update_metadata(|metadata| metadata.repair = None)?;
     } else {
-        return Err(segments::unavailable(lifecycle.data(), &missing));
+        return Err(segments::unavailable(
+            lifecycle.data(),
+            &missing,
+            machine.applied(),
+            &sources,
+        ));
     }
     info!(
         ?files,
@@ -118,8 +123,11 @@ async fn repair(
         received_bytes = sources.received_bytes,
         "repaired the damaged files"
     );
-    match mode {
-        Mode::Online => Ok(Some(Vec::new())),
-        Mode::Offline { .. } => segments::accepted_losses(context, &machine).map(Some),
+    // The placeholders are read, so that a repeated command also lists what an interrupted one has given up.
+    let mut lost = lost_events::list(disk, lifecycle.data())?;
+    for range in &mut lost {
+        let start = machine.stream_starts().get(&range.stream).copied();
+        range.first = range.first.max(start.unwrap_or_default());
     }
+    Ok(Some(LostEvents::merged(lost)))
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use machine::{Machine, Offset};
+use machine::{Index, Machine, Offset};
 use store::durable;
 use store::snapshot::SegmentExtent;
 use store::streams;
@@ -12,12 +12,12 @@ use tracing::info;
 
 use super::messages::Request;
 use super::sources::{OWN, Sources};
+use crate::storage::lost_events;
 use crate::storage::repair::{INCOMING, RepairContext, RepairError, check_disk_space};
 use crate::storage::snapshots::SnapshotStore;
-use crate::tiering::LostEvents;
 
-/// The subdirectory of the data directory for the segments whose loss an operator has accepted.
-const DAMAGED: &str = "damaged";
+/// The size beyond which a member's copy is not read. It is above the largest segment, and bounds the memory for a copy.
+const SEGMENT_BYTES_MAX: usize = 1 << 31;
 
 /// Returns the path of a new, empty temporary file.
 fn temporary(context: &RepairContext<'_>) -> Result<PathBuf, RepairError> {
@@ -62,10 +62,8 @@ pub async fn fetch(
         {
             reached = segment.replace(&**disk, &streams::segment_path(&data.join(INCOMING), stream, base))?;
         }
-        for source in OWN + 1..sources.count() {
-            if reached != Some(end) {
-                reached = reached.max(fetch_from(context, &segment, listed, sources, source).await?);
-            }
+        if reached != Some(end) {
+            reached = reached.max(from_members(context, &segment, listed, sources).await?);
         }
         match reached {
             Some(reached) => damaged.extend((reached < end).then(|| segment.rest(reached))),
@@ -80,67 +78,80 @@ pub async fn fetch(
     Ok(missing)
 }
 
-/// `listed` is the segment according to the node's own snapshot.
-async fn fetch_from(
+/// Replaces a segment with a member's, or else with the intact batches of all copies. Returns the end of its events. `listed` is the
+/// segment according to the node's own snapshot.
+async fn from_members(
     context: &RepairContext<'_>,
     segment: &DamagedSegment,
     listed: Option<SegmentExtent>,
     sources: &mut Sources,
-    source: usize,
 ) -> Result<Option<Offset>, RepairError> {
-    let (disk, path) = (&context.environment.disk, temporary(context)?);
-    let (file, stream, base, mut from) = (disk.open(&path)?, &segment.stream, segment.offsets.start, 0);
-    while let Some(chunk) = sources
-        .call(
-            source,
-            &Request::Segment {
-                stream: stream.clone(),
-                base,
-                from,
-            },
-        )
-        .await
-        && !chunk.is_empty()
-    {
-        check_disk_space(&**disk, &path)?;
-        file.write_all_at(&chunk, from)?;
-        from += chunk.len() as u64;
+    let (disk, mut copies, mut reached) = (&*context.environment.disk, Vec::new(), None);
+    for source in OWN + 1..sources.count() {
+        let (mut copy, stream, base) = (Vec::new(), &segment.stream, segment.offsets.start);
+        let request = |from: usize| Request::Segment {
+            stream: stream.clone(),
+            base,
+            from: from as u64,
+        };
+        while copy.len() < SEGMENT_BYTES_MAX
+            && let Some(chunk) = sources.call(source, &request(copy.len())).await
+            && !chunk.is_empty()
+        {
+            copy.extend_from_slice(&chunk);
+        }
+        reached = reached.max(replace_with(context, segment, listed, &copy)?);
+        if reached == Some(segment.offsets.end) {
+            return Ok(reached);
+        }
+        copies.push(copy);
     }
+    if reached.is_some() || copies.is_empty() {
+        return Ok(reached);
+    }
+    if disk.exists(&segment.path)? {
+        copies.insert(0, read_remains(disk, &segment.path)?);
+    }
+    replace_with(context, segment, listed, &segment.splice(&copies))
+}
+
+fn replace_with(
+    context: &RepairContext<'_>,
+    segment: &DamagedSegment,
+    listed: Option<SegmentExtent>,
+    copy: &[u8],
+) -> Result<Option<Offset>, RepairError> {
+    let (disk, path) = (&*context.environment.disk, temporary(context)?);
+    check_disk_space(disk, &path)?;
+    disk.open(&path)?.write_all_at(copy, 0)?;
     // The member may have the events of another history, or may have given up events that this node can read.
-    let is_equal = listed.map_or(Ok(true), |listed| streams::holds(&**disk, &path, &listed))?
-        && placeholders_after(&read_remains(&**disk, &path)?, listed.map_or(0, |listed| listed.bytes)).is_empty();
-    let reached = if is_equal {
-        segment.replace(&**disk, &path)?
-    } else {
-        None
-    };
+    let is_equal = listed.map_or(Ok(true), |listed| streams::holds(disk, &path, &listed))?
+        && placeholders_after(copy, listed.map_or(0, |listed| listed.bytes)).is_empty();
+    let reached = if is_equal { segment.replace(disk, &path)? } else { None };
     if reached.is_none() {
         disk.remove_file(&path)?;
     }
     Ok(reached)
 }
 
-/// Returns the error for segments that no source has.
-pub fn unavailable(data: &Path, missing: &[DamagedSegment]) -> RepairError {
+/// Returns the error for segments that no source has. `applied` is the index of the node's checkpoint.
+pub fn unavailable(data: &Path, missing: &[DamagedSegment], applied: Index, sources: &Sources) -> RepairError {
     let ranges = missing
         .iter()
         .take(3)
-        .map(|segment| lost(&segment.stream, segment.offsets.clone()).to_string());
+        .map(|segment| lost_events::of(&segment.stream, segment.offsets.clone()).to_string());
+    let advice = match sources.unreachable().join("; ") {
+        down if down.is_empty() => String::new(),
+        down => format!("Start the members that are down, because they may have a copy ({down}). "),
+    };
     RepairError::Peer(format!(
-        "The rows are intact, but no other copy was found of {} damaged stream segments, with {}. To keep all rows and lose the \
-         unreadable events, stop the node and run: seachange rebuild --accept-lost-events --data {}",
+        "The rows are intact as of entry {applied}, but no other copy was found of {} damaged stream segments, with {}. {advice}If \
+         no member and no backup has them, you can keep all rows and lose the unreadable events. Stop the member with the latest \
+         entry, and run this there: seachange rebuild --accept-lost-events --data {}",
         missing.len(),
         Vec::from_iter(ranges).join(", "),
         data.display()
     ))
-}
-
-fn lost(stream: &str, offsets: Range<Offset>) -> LostEvents {
-    LostEvents {
-        stream: stream.to_owned(),
-        first: offsets.start,
-        end: offsets.end,
-    }
 }
 
 /// Replaces the unreadable events with placeholders, and keeps the damaged files aside. A missing file becomes an empty one. Blocks.
@@ -154,7 +165,6 @@ pub fn accept_loss(
     if disk.exists(&data.join("snapshots"))? {
         disk.remove_dir_all(&data.join("snapshots"))?;
     }
-    disk.create_dir_all(&data.join(DAMAGED))?;
     disk.sync_dir(data)?;
     for segment in missing {
         let bytes = if disk.exists(&segment.path)? {
@@ -162,10 +172,7 @@ pub fn accept_loss(
         } else {
             Vec::new()
         };
-        let aside = streams::segment_path(&data.join(DAMAGED), &segment.stream, segment.offsets.start);
-        disk.create_dir_all(&data.join(DAMAGED).join(&segment.stream))?;
-        disk.write_whole(&aside, &bytes)?;
-        durable::sync_tree(disk, &data.join(DAMAGED))?;
+        lost_events::set_aside(disk, data, (&segment.stream, segment.offsets.start), &bytes)?;
         let ((kept, offsets), path) = (segment.without_damage(&bytes, machine.time())?, temporary(context)?);
         disk.open(&path)?.write_all_at(&kept, 0)?;
         info!(stream = segment.stream, ?offsets, "giving up unreadable events");
@@ -177,27 +184,4 @@ pub fn accept_loss(
         }
     }
     Ok(())
-}
-
-/// Returns the untrimmed events that are lost in the segments that were set aside. It reads the placeholders, so that a repeated
-/// command also lists what an interrupted one has given up. Blocks.
-pub fn accepted_losses(context: &RepairContext<'_>, machine: &Machine) -> Result<Vec<LostEvents>, RepairError> {
-    let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
-    let mut ranges = Vec::new();
-    for stream in machine.streams().keys() {
-        let directory = data.join(DAMAGED).join(stream);
-        if !disk.exists(&directory)? {
-            continue;
-        }
-        let start = machine.stream_starts().get(stream).copied().unwrap_or_default();
-        for aside in disk.list(&directory)? {
-            let name = aside.path.file_name().unwrap_or_default();
-            let path = data.join("streams").join(stream).join(name);
-            if disk.exists(&path)? {
-                let found = placeholders_after(&read_remains(disk, &path)?, 0).into_iter();
-                ranges.extend(found.map(|offsets| lost(stream, offsets.start.max(start)..offsets.end)));
-            }
-        }
-    }
-    Ok(LostEvents::merged(ranges))
 }

@@ -23,6 +23,11 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     problems.extend(handle.vitals.problems(handle.metrics.clock.now()));
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.tiering_damage());
+    // A lone node has no member to differ from.
+    if catalog.cluster.nodes.len() > 1 {
+        let (disk, name) = (handle.maintenance.lifecycle().disk(), catalog.node_name(handle.node));
+        problems.extend(handle.lost_events.problem(&**disk, &name));
+    }
     problems.extend(handle.call_problems(summary));
     if catalog.erasure.is_some() {
         let now = handle.clocks.lower_bound();

@@ -58,8 +58,8 @@ pub fn blocks_restart(finding: &HealthFinding) -> bool {
     if finding.code == C::TopologyDeviation {
         return false;
     }
-    // Erasure continues after a restart, and has no effect on the quorum.
-    if finding.code == C::ErasureOverdue {
+    // A restart changes neither of these, and they have no effect on the quorum.
+    if matches!(finding.code, C::ErasureOverdue | C::EventsLost) {
         return false;
     }
     // A restart with other flags may be what a standby needs.

@@ -128,6 +128,22 @@ impl DamagedSegment {
         replace().map(|()| Some(reached)).map_err(Error::disk(&self.path))
     }
 
+    /// Returns the segment as far as one of the damaged `copies` has each batch. A batch has the same position in all of them.
+    #[must_use]
+    pub fn splice(&self, copies: &[Vec<u8>]) -> Vec<u8> {
+        let (mut spliced, mut next) = (segment::header(self.offsets.start).to_vec(), self.offsets.start);
+        while next < self.offsets.end {
+            let rests = copies.iter().filter_map(|copy| copy.get(spliced.len()..));
+            let found = rests
+                .filter_map(|rest| Some((rest, batch::check(rest).ok().filter(|batch| batch.base == next)?)))
+                .min_by_key(|(rest, batch)| lost::end_of(rest, batch).is_some());
+            let Some((rest, batch)) = found else { break };
+            spliced.extend_from_slice(&rest[..batch.bytes]);
+            next = batch.next;
+        }
+        spliced
+    }
+
     /// Returns the segment with placeholders for the unreadable batches of `bytes`, and the events that those had. Each
     /// placeholder has the size of what it replaces. `time` must not precede the segment's events.
     ///

@@ -23,10 +23,10 @@ use crate::limits::{
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
 use crate::peer::report::{self, Report, ReportRequest};
-use crate::storage::FILE_SNAPSHOT_LEVEL;
 use crate::storage::error::StorageError;
 use crate::storage::history::{self, Position};
 use crate::storage::snapshots::ChunkRequest;
+use crate::storage::{FILE_SNAPSHOT_LEVEL, lost_events};
 
 /// The number of chunks that are requested at once.
 const CHUNKS_IN_FLIGHT: u64 = 8;
@@ -188,7 +188,7 @@ impl Source {
             let (file, index, name) = (
                 disk.create_new(&path).map_err(text)?,
                 header.index,
-                Some((stream, segment.base)),
+                Some((stream.clone(), segment.base)),
             );
             let body = |from| {
                 ChunkRequest {
@@ -205,6 +205,7 @@ impl Source {
                 let name = path.strip_prefix(&incoming).unwrap_or(&path);
                 return Err(self.report_damage(&name.to_string_lossy()).await);
             }
+            lost_events::before_replacing(disk, data, (&stream, segment.base), &path).map_err(text)?;
         }
         Ok(header)
     }

@@ -57,6 +57,7 @@ impl Arguments {
         let data = self.data.display().to_string();
         let mut lines = Vec::from_iter(lost.iter().map(|range| format!("{range} are lost")));
         lines.extend(lost.is_empty().then(|| "no event is lost".to_owned()));
+        lines.extend((!lost.is_empty()).then(|| "other members and backups were not checked for a copy".to_owned()));
         lines.push(format!("start the node in {data}"));
         let lost = lost
             .iter()

@@ -216,6 +216,8 @@ pub enum HealthCode {
     StandbyBoundIneffective = 71,
     /// Deleted or replaced values may have been stored for longer than `erasure-seconds`.
     ErasureOverdue = 72,
+    /// A node has given up events, which other members may still have.
+    EventsLost = 73,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,
