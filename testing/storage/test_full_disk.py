@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import sys
 import unittest
 from contextlib import suppress
@@ -290,12 +291,16 @@ class FullDisk(unittest.TestCase):
         self.await_writes()
         self.model.check(self.node)
 
-    def load_without_snapshot(self, size):
+    def load_without_snapshot(self, size, free_mib=20):
         """Writes more rows than a snapshot or a compaction can copy after another file has filled the disk."""
         for _ in range(48):
             self.assertTrue(self.insert(size))
         self.node.verify()
-        self.leave_free(20)
+        # A running node could notice the shortage while there is still space for a copy.
+        self.node.process.send_signal(signal.SIGSTOP)
+        self.add_ballast(free_mib)
+        self.node.process.send_signal(signal.SIGCONT)
+        self.leave_free(free_mib)
 
     def test_only_voter_retains_second_copy(self):
         self.load_without_snapshot(4096)
@@ -304,11 +309,13 @@ class FullDisk(unittest.TestCase):
         self.node.until("the finding", lambda: "a second copy" in json.dumps(self.node.status()))
 
     def test_blocked_compaction_is_reported(self):
-        self.load_without_snapshot(512)
+        # With more space, the node would give up its second copy for the compaction, and soon report that instead.
+        self.load_without_snapshot(512, free_mib=12)
         keys = list(self.model.rows)
         for start in range(0, len(keys), 4 * DELETIONS_MAX):
             self.model.delete(self.node, keys[start : start + 4 * DELETIONS_MAX : 4])
         self.node.until("the finding", lambda: "no disk space for the compaction" in json.dumps(self.node.status()))
+        self.assertEqual(self.node.metric("snapshots_made_total"), 0)
         (self.disk / "ballast").unlink()
         self.await_writes()
         self.model.check(self.node)
