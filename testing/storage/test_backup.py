@@ -1,9 +1,12 @@
-"""Uploads file snapshots to a continuous backup in a directory."""
+"""Uploads file snapshots to a continuous backup in a directory or a bucket."""
 
 import io
+import threading
 import unittest
 
+from backup_case import flip
 from clock import Clock
+from faulty_bucket import FaultyBucket
 from model import Model
 from node import Node, Workspace
 
@@ -114,3 +117,37 @@ class Backup(unittest.TestCase):
             path.unlink()
         self.check_restore("from-older")
         self.workspace.run("replay", f"--from={self.bucket.as_uri()}", f"--keep={self.workspace.directory}/copy")
+
+
+class ChangedFile(unittest.TestCase):
+    def test_file_changed_after_its_check_is_rejected(self):
+        workspace = self.enterContext(Workspace())
+        bucket, node, model = FaultyBucket(workspace), Node(workspace, "a"), Model()
+        node.start()
+        node.await_conversion()
+        node.await_scrub()
+        model.put_blobs(node, "large")
+        node.verify()
+        first_upload = threading.Lock()
+
+        def change_blob_file(method, path):
+            # The node has checked all files by now. It uploads one at a time, and begins with the tables.
+            if method == "PUT" and "/_state/" in path and first_upload.acquire(blocking=False):
+                (blob,) = node.files("snapshots/files-*/blobs/*")
+                flip(blob)
+
+        bucket.fault = change_blob_file
+        node.start(f"--backup-url={bucket.url}", "--backup-scrub-bytes=0")
+        node.until("a snapshot in the backup", lambda: bucket.paths("PUT", ".done"), interval=0.1)
+        self.assertIn("changed during its upload", node.log.read_text())
+        node.kill()
+        # The name of each object ends with the id of its attempt.
+        first_attempt = bucket.paths("PUT", "/_state/")[0].rsplit("-", 1)[1]
+        self.assertEqual(bucket.paths("PUT", f"{first_attempt}.done"), [])
+
+        workspace.run("backup", "verify", f"--from={bucket.url}")
+        restored = Node(workspace, "restored")
+        workspace.run("restore", f"--from={bucket.url}", f"--data={restored.data}")
+        restored.start()
+        model.check(restored)
+        restored.verify()
