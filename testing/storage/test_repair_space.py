@@ -1,6 +1,7 @@
 """Repairs and snapshots of a member whose disk is a small tmpfs."""
 
 import shutil
+import signal
 import unittest
 from contextlib import suppress
 from pathlib import Path
@@ -18,9 +19,9 @@ RESERVE = 32 << 20
 class RepairSpace(unittest.TestCase):
     def setUp(self):
         self.workspace = self.enterContext(Workspace())
-        self.leader, self.model = Node(self.workspace, "a"), Model()
+        self.leader, self.other, self.model = Node(self.workspace, "a"), Node(self.workspace, "b"), Model()
         self.node = Node(self.workspace, "c", f"--disk-reserve-bytes={RESERVE}")
-        form_cluster([self.leader, Node(self.workspace, "b")], *PURGE_EAGERLY)
+        form_cluster([self.leader, self.other], *PURGE_EAGERLY)
 
     def join(self, batches=8, **variables):
         self.node.data.mkdir()
@@ -46,6 +47,29 @@ class RepairSpace(unittest.TestCase):
         self.node.until("the damage", lambda: self.request_verify() or "data_damaged" in self.node.log.read_text())
         self.node.until("the repair", lambda: "to make space" in self.node.log.read_text(), interval=0.1)
         self.model.check(self.node)
+
+    def test_lagging_member_catches_up_in_little_space(self):
+        self.join(batches=16)
+        self.node.until("the purge", lambda: self.node.metric("log_first_index") > 1)
+        # A kill would discard the tmpfs.
+        self.node.process.send_signal(signal.SIGSTOP)
+        self.leave_free(RESERVE + (8 << 20))
+        for batch in range(2):
+            self.model.put_blobs(self.leader, f"missed-{batch}")
+        end = self.leader.status()["last"]
+        for node in (self.leader, self.other):
+            node.until("the purge", lambda n=node: self.model.churn(self.leader) or n.metric("log_first_index") > end)
+        self.node.process.send_signal(signal.SIGCONT)
+        self.node.until("the installation", lambda: "installed a snapshot" in self.node.log.read_text(), interval=0.1)
+        self.assertIn("to make space", self.node.log.read_text())
+        self.model.check(self.node)
+        (self.disk / "ballast").unlink()
+        self.node.until("the free space", lambda: self.node.metric("disk_free_bytes") > 2 * RESERVE)
+        # The member is then part of every quorum.
+        self.other.kill()
+        self.model.churn(self.leader)
+        self.model.check(self.node)
+        self.node.call("POST", "/v1/verify")
 
     def test_large_row_is_repaired_in_little_space(self):
         self.join()
