@@ -74,6 +74,12 @@ class History(Model):
     def promise(self, **changes: Any) -> None:
         self._promises.append((self.recording.position(), replace(self.latest, **changes)))
 
+    def backdate_repair(self, position: int) -> None:
+        """Declares that the victim has needed no repair since `position`."""
+        earlier = [(start, promise) for start, promise in self._promises if start < position]
+        later = [(position, self.at(position)), *self._promises[len(earlier) :]]
+        self._promises = earlier + [(start, replace(promise, is_damaged=False)) for start, promise in later]
+
     def write(self, node: Node, changes: Mapping[str, str | None]) -> None:
         (before,) = self.latest.states
         after = State({key: value for key, value in {**before.rows, **changes}.items() if value is not None}, 0)

@@ -35,12 +35,20 @@ def path_of(event: Event) -> str:
     return os.path.relpath(event.path, VICTIM)
 
 
+def describe(event: Event) -> str:
+    return f"{event.kind.name.lower()} {path_of(event)}"
+
+
+def victim_syncs(recording: Recording) -> list[Event]:
+    return [sync for sync in recording.syncs() if sync.path.parts[:1] in ((), (VICTIM,))]
+
+
 def kind_of(sync: Event) -> str:
     return re.sub(r"(?<=\.tmp)\w+|[0-9a-f]{16,}|\d+", "*", path_of(sync))
 
 
 class Scenario(ABC):
-    # The number of first power losses.
+    # The number of first power losses at random syncs.
     images: int
     # The names of the nodes besides the victim. All nodes lose power together, during one of the victim's syncs.
     peers: tuple[str, ...] = ()
@@ -66,10 +74,17 @@ class Scenario(ABC):
     def act(self) -> None:
         """Runs the workload that power losses interrupt."""
 
+    def alter(self, image: Image, promise: Promise) -> None:  # noqa: B027
+        """Adds a further fault to the disk that a power loss has left."""
+
     def restart(self) -> None:
         """Does what an operator does after a power loss."""
         for node in self.nodes:
             node.start()
+
+    def critical_syncs(self, history: History) -> list[Event]:
+        """Returns the syncs that every run interrupts, in addition to a random choice."""
+        return []
 
     def kill(self, *nodes: Node) -> None:
         with self.history.recording.paused():
@@ -79,6 +94,7 @@ class Scenario(ABC):
     def run(self) -> None:
         history = self.record()
         syncs = self._choose(history.recording, round(self.images * SCALE), "|".join(self.controls))
+        syncs += self.critical_syncs(history)
         points = {sync.position: f"during the sync of {sync.path}" for sync in syncs}
         points[history.recording.end] = "at the end"
         disks = history.recording.replay(sorted(points))
@@ -104,7 +120,7 @@ class Scenario(ABC):
         finally:
             self.kill(*self.nodes)
         self.history.recording.finish()
-        events = {f"{event.kind.name.lower()} {path_of(event)}" for event in self.history.recording.events}
+        events = set(map(describe, self.history.recording.events))
         for pattern in self.expected:
             assert any(re.fullmatch(pattern, event) for event in events), f"the workload did not cause {pattern!r}"
         return self.history
@@ -138,7 +154,7 @@ class Scenario(ABC):
 
         Just before the end of a sync, the most changes can be lost and the most writes have been acknowledged.
         """
-        syncs = [sync for sync in recording.syncs() if sync.path.parts[:1] in ((), (VICTIM,))]
+        syncs = victim_syncs(recording)
         self._rng.shuffle(syncs)
         kinds: dict[str, list[Event]] = {}
         for sync in syncs:
@@ -164,6 +180,7 @@ class Scenario(ABC):
         self._passed += 1
 
     def _recover(self, image: Image, promise: Promise) -> None:
+        self.alter(image, promise)
         shutil.rmtree(self.workspace.data)
         image.write(self.workspace.data)
         self._begin(promise)

@@ -1,15 +1,22 @@
-"""Cuts the power during checkpoints, compactions, snapshots, installations, repairs and restores."""
+"""Cuts the power during checkpoints, compactions, snapshots, installations, repairs, erasure and restores."""
 
 import platform
+import re
 import shutil
 import unittest
 from contextlib import suppress
 
 from backup_case import flip
+from harness.cluster import TIMEOUT_SECONDS
 from node import Exited, Workspace
 from power_loss_history import FEED
-from power_loss_scenario import Scenario
+from power_loss_scenario import VICTIM, Scenario, describe, path_of, victim_syncs
+from test_erasure import MARKER, copies
 from test_kills import BLOBS, PURGE_EAGERLY, TABLES, form_cluster
+
+SEGMENTS = f"streams/{FEED}/*.segment"
+# Rows that no workload changes.
+ROWS = [f"row-{number:03}" for number in range(500)]
 
 
 class FirstStart(Scenario):
@@ -62,6 +69,14 @@ class Populated(Scenario):
 
     def purge(self, node, index):
         node.until("the purge", lambda: self.history.churn(node) or node.metric("log_first_index") > index)
+
+    def purge_logs(self):
+        """Stops the nodes, after the victim has purged the start of its log."""
+        self.kill(*self.nodes)
+        for node in self.nodes:
+            node.start(*PURGE_EAGERLY)
+        self.purge(self.victim, 1)
+        self.kill(*self.nodes)
 
 
 class Checkpoints(Populated):
@@ -159,6 +174,63 @@ class Snapshots(Populated):
         assert first <= index + 1, f"the log begins at entry {first:g}, but the newest snapshot is at entry {index}"
 
 
+class SecondCopy(Populated):
+    """The only voter trims the segments of its snapshot. It loses its state with the power, and must rebuild it."""
+
+    images = 12
+    expected = (r"link snapshots/files-\w+/segments/.*", r"remove streams/.*\.segment")
+    controls = (r"snapshots/files-\w+/segments",)
+
+    def prepare(self):
+        super().prepare()
+        self.purge_logs()
+        self.history.promise(is_damaged=True)
+
+    def act(self):
+        self.victim.start()
+        self.victim.await_scrub()
+        for _ in range(2):
+            self.write(self.victim)
+            self.victim.snapshot()
+            segment = min(self.victim.files(SEGMENTS))
+            self.victim.call("POST", f"/v1/streams/{FEED}/trim", {"before": self.history.latest.states[0].events})
+            self.victim.verify()
+            self.await_deletion({segment})
+        # A new segment makes the deletion durable.
+        self.write(self.victim)
+        self.victim.verify()
+
+    def alter(self, image, promise):
+        if promise.is_damaged:
+            image.paths = {path: it for path, it in image.paths.items() if not path.is_relative_to(f"{VICTIM}/state")}
+
+
+class Erasure(Populated):
+    """A node erases a deleted value. Once it has recorded that, no power loss may bring the value back."""
+
+    images = 12
+    expected = ("rename erased", r"remove log/\d+\.log", r"remove snapshots/\d+\.snapshot")
+
+    def populate(self, node):
+        self.history.churn(node)
+        self.history.write(node, {"marked": MARKER})
+        node.snapshot()
+        self.history.delete(node, ["marked"])
+        assert all(copies(node, place) for place in ("log/*.log", TABLES, "snapshots/*/tables/*"))
+        node.call("PUT", "/v1/settings/erasure-seconds", {"value": 10})
+
+    def act(self):
+        self.restart()
+        self.history.churn(self.victim)
+
+    def restart(self):
+        super().restart()
+        # The start deletes the unused files that the power loss has brought back. The next pass begins only later.
+        self.victim.status()
+        self.victim.until("the record of the erasure", lambda: self.victim.files("erased"))
+        assert not (found := copies(self.victim)), f"the erased value is in {found}"
+
+
 class Installation(Populated):
     """A voter returns after the others have purged the entries that it needs, and then links a snapshot of its own."""
 
@@ -200,14 +272,14 @@ class Installation(Populated):
 class Repair(Populated):
     """The victim starts with damaged files and a purged log. After its repair, it must not need another."""
 
+    # The number of syncs, up to the one that commits the repair, each of which is interrupted.
+    last_syncs = 0
+
     def prepare(self):
         super().prepare()
-        self.kill(*self.nodes)
+        self.purge_logs()
         for node in self.nodes:
-            node.start(*PURGE_EAGERLY)
-        self.purge(self.victim, 1)
-        self.kill(*self.nodes)
-        self.restart()
+            node.start()
         self.write(self.victim)
         self.victim.verify()
         self.kill(*self.nodes)
@@ -221,6 +293,23 @@ class Repair(Populated):
         self.write(self.victim)
         self.victim.verify()
 
+    def critical_syncs(self, history):
+        if not self.last_syncs:
+            return []
+        syncs = [sync for sync in victim_syncs(history.recording) if sync.position < history.completions()[0]]
+        # The sync of the data directory follows that of the local metadata.
+        end = max(number for number, sync in enumerate(syncs) if path_of(sync) == "notes.new") + 2
+        return syncs[:end][-self.last_syncs :]
+
+    def damage_row(self, key, *directories):
+        """Changes one bit of a row's value in the files that have it."""
+        value = self.history.rows[key].encode()
+        paths = [path for directory in directories for path in self.victim.files(f"{directory}/*/*")]
+        paths = [path for path in paths if value in path.read_bytes()]
+        assert paths, f"no file has {key}"
+        for path in paths:
+            path.write_bytes(path.read_bytes().replace(value, bytes([value[0] ^ 4]) + value[1:]))
+
 
 class LocalRepair(Repair):
     """The only voter rebuilds its state from its snapshot and its log."""
@@ -232,6 +321,15 @@ class LocalRepair(Repair):
     def damage(self):
         for path in self.victim.files(TABLES):
             flip(path)
+
+    def record(self):
+        # A compaction can replace the copied tables before the test notices the end of the repair.
+        history = super().record()
+        events = iter(history.recording.events)
+        for pattern in (*self.expected, "rename notes", r"sync_end \."):
+            commit = next(event for event in events if re.fullmatch(pattern, describe(event)))
+        history.backdate_repair(commit.position + 1)
+        return history
 
 
 class PeerRepair(Repair):
@@ -245,7 +343,104 @@ class PeerRepair(Repair):
         tables = self.victim.files(TABLES) | self.victim.files("snapshots/files-*/tables/*")
         for path in {path.stat().st_ino: path for path in tables}.values():
             flip(path)
-        flip(min(self.victim.files(f"streams/{FEED}/*.segment")))
+        flip(min(self.victim.files(SEGMENTS)))
+
+
+class PartialRepair(Repair):
+    """The other members provide the damaged parts. An interrupted repair must not need their snapshot either."""
+
+    peers = ("a", "b")
+
+    def restart(self):
+        # A victim that cannot reach a member yet falls back to a snapshot.
+        for node in self.nodes[:-1]:
+            node.start()
+        for node in self.nodes[:-1]:
+            node.status()
+        self.victim.start()
+        self.victim.status()
+        if self.history.latest.is_damaged:
+            self.victim.await_repair()
+            log = self.victim.log.read_text()
+            assert "fetching a snapshot" not in log, f"the repair has downloaded a snapshot\n{log}"
+
+
+class TableRepair(PartialRepair):
+    """A block of a table is damaged, in the state and in the snapshots."""
+
+    images, last_syncs = 10, 6
+    expected = (r"link state-1/tree.new/tables/\d+", r"write state-1/tree/tables/\d+", "remove state")
+    controls = (r"state-1/tree/tables/\d+", r"state-1/tree/v\d+")
+
+    def populate(self, node):
+        self.history.put(node, ROWS, 200)
+        self.history.churn(node)
+
+    def damage(self):
+        self.damage_row(ROWS[250], "state/tree", "snapshots/files-*")
+
+
+class BlobRepair(PartialRepair):
+    """A large row is damaged. The repair writes the other rows of its blob file to a new one."""
+
+    images, last_syncs = 6, 3
+    expected = (r"write state-1/tree/blobs/\d+", r"remove state-1/tree/blobs/\d+", "remove state")
+    controls = ("state-1/tree/blobs", r"state-1/tree/blobs/\d+")
+
+    def populate(self, node):
+        self.victim.await_scrub()
+        self.history.put_blobs(node, "large")
+        self.history.observe(self.victim)
+        self.victim.verify()
+
+    def damage(self):
+        self.damage_row("large-2-3", "state/tree", "snapshots/files-*")
+
+
+class SegmentRepair(PartialRepair):
+    """A segment of a stream is damaged."""
+
+    images, last_syncs = 4, 6
+    expected = ("write incoming/segment", r"rename streams/.*\.segment")
+    controls = ("incoming/segment", "streams/[^/]+")
+
+    def damage(self):
+        flip(min(self.victim.files(SEGMENTS)))
+
+
+class AcceptedLoss(Repair):
+    """The operator gives up the only voter's damaged events, and repeats the command if it was interrupted.
+
+    A block of the state is damaged too. Its rows come from the snapshot, which the command then deletes.
+    """
+
+    images, last_syncs = 16, 14
+    expected = (r"rename damaged/.*\.segment", r"rename streams/.*\.segment", "remove snapshots", "remove state")
+    controls = ("damaged", "damaged/[^/]+", r"damaged/.*\.new")
+
+    def populate(self, node):
+        self.history.put(node, ROWS, 200)
+        super().populate(node)
+
+    def damage(self):
+        self.damage_row(ROWS[250], "state/tree")
+        self.segment = min(self.victim.files(SEGMENTS))
+        flip(self.segment)
+        self.damaged, self.repaired = self.segment.read_bytes(), None
+        self.victim.start()
+        assert self.victim.process.wait(TIMEOUT_SECONDS) == 1
+        assert "--accept-lost-events" in self.victim.log.read_text()
+
+    def restart(self):
+        if self.history.latest.is_damaged:
+            self.workspace.run("rebuild", "--accept-lost-events", f"--data={self.victim.data}")
+            self.history.promise(is_damaged=False)
+            self.victim.may_repair = False
+        aside = [path.read_bytes() for path in self.victim.files("damaged/*/*.segment")]
+        assert aside == [self.damaged], "the damaged segment was not kept"
+        self.repaired = self.repaired or self.segment.read_bytes()
+        assert self.segment.read_bytes() == self.repaired, "the interruption has changed the remaining events"
+        super().restart()
 
 
 class LogRepair(Repair):
@@ -356,6 +551,12 @@ class PowerLoss(unittest.TestCase):
     def test_snapshot_survives_power_loss(self):
         self.check(Snapshots)
 
+    def test_second_copy_survives_power_loss(self):
+        self.check(SecondCopy)
+
+    def test_erasure_survives_power_loss(self):
+        self.check(Erasure)
+
     def test_installation_survives_power_loss(self):
         self.check(Installation)
 
@@ -364,6 +565,18 @@ class PowerLoss(unittest.TestCase):
 
     def test_peer_repair_survives_power_loss(self):
         self.check(PeerRepair)
+
+    def test_table_repair_survives_power_loss(self):
+        self.check(TableRepair)
+
+    def test_blob_repair_survives_power_loss(self):
+        self.check(BlobRepair)
+
+    def test_segment_repair_survives_power_loss(self):
+        self.check(SegmentRepair)
+
+    def test_accepted_loss_survives_power_loss(self):
+        self.check(AcceptedLoss)
 
     def test_log_repair_survives_power_loss(self):
         self.check(LogRepair)
