@@ -129,7 +129,7 @@ class Operations(Case):
         self.fails(Failed, "change_refused", older.delete, "a/b", permanently=True)
         self.assertEqual([document.version for document in people.versions("a/b")], [2, 1])
         self.through("lose-first").collection(self.name).delete("a/b", if_match=second.etag, permanently=True)
-        self.assertEqual(list(people.versions("a/b")), [])
+        self.fails(Failed, "row_not_found", list, people.versions("a/b"))
 
         people.put("deleted", {})
         people.delete("deleted")

@@ -119,7 +119,7 @@ test("permanent deletion removes versions", async () => {
   await fails("Failed", "change_refused", through("level-4").collection(people.name).delete("a/b", { permanently }));
   assert.deepEqual(await versions("a/b"), [2, 1]);
   await through("lose-first").collection(people.name).delete("a/b", { ifMatch: second.etag, permanently });
-  assert.deepEqual(await versions("a/b"), []);
+  await fails("Failed", "row_not_found", versions("a/b"));
 
   await people.put("deleted", {});
   await people.delete("deleted");
