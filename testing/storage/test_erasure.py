@@ -50,9 +50,14 @@ class Erasure(unittest.TestCase):
         index = self.node.call("GET", f"{PEOPLE}/count")["index"]
         until("the followers", lambda: all(node.status()["applied"] >= index for node in self.nodes))
 
-    def spread_marker(self):
-        self.node.call("PUT", PEOPLE, {"versions": 10, "indexes": [{"name": "name", "fields": ["name"]}]})
+    def create_collection(self, rules: dict[str, object]) -> None:
+        """Also enables the feed. The change can outlast its request while the nodes compile the module."""
+        self.node.call("PUT", PEOPLE, rules)
+        self.node.until("the collection", lambda: self.node.call("GET", "/v1/collections")["collections"])
         self.node.call("PUT", "/v1/apps/documents/tables/people/changes")
+
+    def spread_marker(self):
+        self.create_collection({"versions": 10, "indexes": [{"name": "name", "fields": ["name"]}]})
         self.assertEqual(self.keyed_write()[0], 201)
         # The file shares a blob file with live values, and is too small to cause a routine relocation.
         self.node.send("PUT", DOCUMENT, MARKER.encode() * 100, "image/png")
@@ -109,9 +114,8 @@ class Erasure(unittest.TestCase):
         return re.findall(r"`seachange (stream trim .*?)`", causes)
 
     def test_partly_trimmed_segment_is_overdue(self) -> None:
-        self.node.call("PUT", PEOPLE, {})
+        self.create_collection({})
         stream = "documents.people.changes"
-        self.node.call("PUT", "/v1/apps/documents/tables/people/changes")
         self.node.call("PUT", "/v1/settings/erasure-seconds", {"value": 3600})
         self.node.call("PUT", f"{PEOPLE}/documents/a", {"name": MARKER})
         self.node.request("DELETE", f"{PEOPLE}/documents/a")
@@ -137,8 +141,7 @@ class Erasure(unittest.TestCase):
         self.workspace.run(*command.split(), f"--at={self.node.http}")
         self.await_erasure("streams/*/*")
         self.node.until("the end of the finding", lambda: not self.overdue_trims(), interval=0.5)
-        events = self.node.call("GET", f"/v1/streams/{stream}?from=3")["events"]
-        self.assertEqual([event["offset"] for event in events], [3])
+        self.assertEqual(self.node.call("GET", f"/v1/streams/{stream}?from=3")["offset"], 3)
 
     def test_absent_standby_postpones_the_rewrite(self):
         standby = Node(self.workspace, "s", "--standby", "--zone=west")
