@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use machine::{Row, Shape, TableId};
 
-use crate::state::{Backend, DamagedState, DiskBackend, DiskOptions, View};
+use super::tree::until;
+use crate::state::{Backend, DamagedState, DiskBackend, DiskOptions, ErasureProgress, View};
 
 type Rows = BTreeMap<(TableId, Bytes), Row>;
 
@@ -19,13 +20,13 @@ fn rows_of(view: &dyn View) -> Rows {
     rows
 }
 
-/// Writes rows of `bytes` bytes in two tables, and then a run that overwrites and deletes some of them.
-fn create(directory: &Path, count: u32, bytes: usize) -> Rows {
+/// Writes rows of `bytes` bytes in two tables. A second run overwrites and deletes some of them.
+fn create(directory: &Path, count: u32, bytes: usize, runs: usize) -> Rows {
     let backend = DiskBackend::open(directory, DiskOptions::default()).unwrap();
     backend.convert().unwrap();
     // Stops the compactions, which could merge the runs.
     backend.prepare_to_close();
-    for (round, step) in [(1, 1), (2, 3)] {
+    for (round, step) in [(1, 1), (2, 3)].into_iter().take(runs) {
         let write = |number: u32| {
             let document = Vec::from_iter(number.to_be_bytes().into_iter().chain([round]).cycle().take(bytes));
             let row = Row {
@@ -47,7 +48,7 @@ fn create(directory: &Path, count: u32, bytes: usize) -> Rows {
 /// Repairs the state with the rows of `expected`. Returns how many it has needed, or `None` if the files cannot be opened.
 fn repair(directory: &Path, expected: &Rows) -> Option<usize> {
     let damaged = DamagedState::open(directory).ok()?.unwrap();
-    assert_eq!(damaged.files().len(), 1);
+    assert!(!damaged.files().is_empty());
     let repaired = tempfile::tempdir().unwrap();
     let mut patch = damaged.patch(repaired.path()).unwrap();
     let mut missing = expected.clone();
@@ -61,6 +62,11 @@ fn repair(directory: &Path, expected: &Rows) -> Option<usize> {
     patch.finish().unwrap();
     let backend = DiskBackend::open(repaired.path(), DiskOptions::default()).unwrap();
     backend.check_files().unwrap();
+    // The merges delete each blob file that the engine counts as garbage.
+    for _ in 0..2 {
+        backend.begin_erasure().unwrap();
+        until(&backend, |_| backend.erasure_progress() == ErasureProgress::Done);
+    }
     assert!(rows_of(&*backend.view()) == *expected);
     assert!(
         expected
@@ -73,7 +79,7 @@ fn repair(directory: &Path, expected: &Rows) -> Option<usize> {
 /// Changes `flips` bits of each file in turn. Returns the numbers of rows that the repairs have needed.
 fn needed_rows(count: u32, bytes: usize, flips: usize) -> Vec<usize> {
     let (directory, mut needed) = (tempfile::tempdir().unwrap(), Vec::new());
-    let expected = create(directory.path(), count, bytes);
+    let expected = create(directory.path(), count, bytes, 2);
     let listed = DamagedState::open(directory.path()).unwrap().unwrap();
     assert!(listed.files().is_empty());
     let folders = ["tree/tables", "tree/blobs"].map(|name| fs::read_dir(directory.path().join(name)).unwrap());
@@ -106,4 +112,21 @@ fn damaged_block_revives_no_deleted_row() {
 fn damaged_large_row_is_the_only_gap() {
     let needed = needed_rows(48, 100_000, 3);
     assert!(needed.contains(&1), "{needed:?}");
+}
+
+#[test]
+fn rewritten_large_rows_are_not_garbage() {
+    for folders in [&["tree/tables"][..], &["tree/tables", "tree/blobs"]] {
+        let directory = tempfile::tempdir().unwrap();
+        let expected = create(directory.path(), 48, 100_000, 1);
+        for folder in folders {
+            let entries = fs::read_dir(directory.path().join(folder)).unwrap();
+            let paths = entries.map(|entry| entry.unwrap().path());
+            let largest = paths.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+            let mut bytes = fs::read(&largest).unwrap();
+            bytes[200] ^= 4;
+            fs::write(&largest, bytes).unwrap();
+        }
+        assert!(repair(directory.path(), &expected).is_some(), "{folders:?}");
+    }
 }

@@ -29,7 +29,7 @@ fn tree(directory: &Path) -> Arc<DiskBackend> {
 }
 
 /// Polls the progress of the compaction threads.
-fn until(backend: &DiskBackend, is_met: impl Fn(Usage) -> bool) -> Usage {
+pub(super) fn until(backend: &DiskBackend, is_met: impl Fn(Usage) -> bool) -> Usage {
     for _ in 0..6000 {
         let usage = backend.usage().unwrap().unwrap();
         if is_met(usage) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use environment::real::RealDisk;
+use lsm_tree::blob_tree::{FragmentationEntry, FragmentationMap};
 use lsm_tree::file::{BLOBS_FOLDER, TABLES_FOLDER};
 use lsm_tree::table::Writer;
 use lsm_tree::{AbstractTree, AnyTree, InternalValue, SeqNo, SequenceNumberCounter, Slice, Table};
@@ -104,15 +105,14 @@ impl DamagedState {
         kept.retain(|(file, _)| !(file.name.starts_with(TABLES_FOLDER) && self.files.contains(&file.name)));
         DiskBackend::adopt(to, &kept).map_err(|error| of_io(to, &error))?;
         guarded(&tree, || drop_tables(&tree, &tables))?;
+        let shared = Shared::open(&tree, FROZEN)?;
+        // The ids of the files that were dropped with the tables can be reused.
+        let mut damaged_blobs = BTreeSet::from_iter(shared.version().blobs.keys().copied());
+        damaged_blobs.retain(|id| is_damaged(BLOBS_FOLDER, *id));
         let mut patch = Patch {
-            shared: Shared::open(&tree, FROZEN)?,
+            shared,
             gaps: Vec::new(),
-            damaged_blobs: source
-                .blobs
-                .keys()
-                .copied()
-                .filter(|id| is_damaged(BLOBS_FOLDER, *id))
-                .collect(),
+            damaged_blobs,
             pending: BTreeMap::new(),
             pending_bytes: 0,
         };
@@ -168,7 +168,11 @@ fn drop_tables(directory: &Path, tables: &[&TableFile]) -> lsm_tree::Result<()> 
         AnyTree::Standard(tree) => tree,
     };
     let (written, _) = index.flush_to_tables(std::iter::once(Ok(marker)))?.unwrap_or_default();
-    tree.register_tables(&written, None, None, &[], SeqNo::MAX)
+    // A drop keeps the garbage count of a blob file that it removes. A new file would inherit both the id and that count, and be
+    // deleted as garbage. Any non-empty update makes the library prune the counts of absent files, including this one.
+    let mut update = FragmentationMap::default();
+    update.insert(u64::MAX, FragmentationEntry::new(0, 0, 0));
+    tree.register_tables(&written, None, Some(update), &[], SeqNo::MAX)
 }
 
 /// Returns the number and the size of the values that a table points to in each blob file. They are not compressed.
