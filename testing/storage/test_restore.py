@@ -183,6 +183,16 @@ class Restore(BackupCase):
         self.assertIn(f"--to-index {last}", self.restore(code=1))
         self.assertEqual(self.restore(f"--to-index={last}")["index"], last)
 
+    def test_damaged_note_is_reported(self):
+        self.start()
+        self.await_backup()
+        self.node.kill()
+        note = self.objects("log")[0].with_name("notes") / "idle"
+        note.parent.mkdir(exist_ok=True)
+        note.write_text("damaged")
+        for command in (["backup", "verify"], ["restore", f"--data={self.new.data}"]):
+            self.assertIn("notes/idle is damaged", self.cli(*command, f"--from={self.backup_url}").stderr)
+
     def test_dry_run_writes_nothing(self):
         self.fill(*TIERED)
         before = set(self.workspace.directory.rglob("*"))

@@ -1,6 +1,8 @@
 //! Small records beside an epoch's objects. Unlike those, they are overwritten, so a lost or stale note must be harmless.
 
+use environment::objects::ObjectError;
 use machine::log::codec::Codec;
+use machine::{Index, TimeMs};
 use store::format::BACKUP_NOTE;
 
 use super::error::conclusive;
@@ -45,6 +47,20 @@ impl Bucket {
     /// Returns `None` if the note is missing or unreadable.
     pub(crate) async fn note<T: Codec>(&self, key: &str) -> Result<Option<T>, Error> {
         Ok(conclusive(self.get(key).await)?.ok().and_then(|bytes| decode(&bytes)))
+    }
+
+    /// Returns a warning if the note that proves an epoch's last entry exists, but is unreadable.
+    ///
+    /// # Errors
+    /// The backup cannot be reached.
+    pub async fn damaged_end_note(&self, history: History) -> Result<Option<String>, Error> {
+        let key = Note::Idle.key(history);
+        let is_damaged = match conclusive(self.get(&key).await)? {
+            Ok(bytes) => decode::<(Index, TimeMs)>(&bytes).is_none(),
+            Err(Error::Object { error, .. }) => !matches!(error, ObjectError::NotFound),
+            Err(_) => true,
+        };
+        Ok(is_damaged.then(|| format!("{key} is damaged, so the loss of the newest log pages cannot be ruled out")))
     }
 
     pub(crate) async fn put_note(&self, key: &str, value: &(impl Codec + Sync)) -> Result<(), Error> {

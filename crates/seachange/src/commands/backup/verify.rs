@@ -88,6 +88,10 @@ impl Arguments {
         let mut seen = std::collections::BTreeSet::new();
         verified.problems.retain(|problem| seen.insert(problem.clone()));
         verified.problems.extend(gaps(inventory));
+        let note = bucket.damaged_end_note(inventory.history).await;
+        if let Some(warning) = note.map_err(source::explain)? {
+            output::progress(format!("warning: {warning}"));
+        }
         let (cluster, epoch) = (inventory.history.cluster.name(), inventory.history.epoch.to_string());
         let mut lines = vec![format!(
             "cluster {cluster}, epoch {epoch}: {} snapshots, {} stream segments and {} entries are intact. {}.",

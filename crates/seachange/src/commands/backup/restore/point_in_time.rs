@@ -123,6 +123,9 @@ pub(super) async fn run(
 
 /// Extends the plan to the newest entry that is known to have existed, or fails.
 async fn reach_proven_end(bucket: &Bucket, plan: &mut Plan, epochs: &mut Vec<Inventory>) -> Result<(), Error> {
+    if let Some(warning) = bucket.damaged_end_note(plan.history).await? {
+        output::progress(format!("warning: {warning}"));
+    }
     let proven = plan.proven_end(bucket, epochs).await?;
     if plan.last >= proven {
         return Ok(());
