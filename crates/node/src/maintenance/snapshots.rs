@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use environment::Instant;
-use machine::{NodeId, Setting};
+use machine::{Index, NodeId, Setting};
 use store::log::Log;
 use store::snapshot::Header;
 use store::state::Reclaim;
@@ -49,7 +49,9 @@ pub async fn run(
         let applied = applied_bytes.load(Ordering::Relaxed);
         let added = applied - std::mem::replace(&mut counted, applied);
         pending_bytes += added;
-        snapshot_store.set_purgeable_bytes(pending_bytes.saturating_sub(LOG_KEEP_BYTES_MIN));
+        // A purge never deletes the last segment.
+        let last_bytes = log.segment_bytes_after(Index(log.last().unwrap_or_default().0.0.saturating_sub(1)));
+        snapshot_store.set_purgeable_bytes(pending_bytes.saturating_sub(LOG_KEEP_BYTES_MIN.max(last_bytes)));
         backoff.observe(snapshot_store.copy_blocks_compaction(disk_space.snapshot_budget()));
         if added >= BUSY_BYTES {
             quiet_since = watch.now();
