@@ -239,9 +239,7 @@ pub enum ReadError {
         start: Offset,
     },
     /// An operator has accepted the loss of the requested events.
-    #[error(
-        "the requested events of stream {stream:?} were lost from object storage, up to but excluding offset {next}"
-    )]
+    #[error("the requested events of stream {stream:?} were lost, up to but excluding offset {next}")]
     EventsLost { stream: String, next: Offset },
     /// The application failed while serving the read.
     #[error("the application failed: {}", .0.message())]

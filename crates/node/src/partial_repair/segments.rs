@@ -145,7 +145,7 @@ pub fn unavailable(data: &Path, missing: &[DamagedSegment], applied: Index, sour
         down => format!("Start the members that are down, because they may have a copy ({down}). "),
     };
     RepairError::Peer(format!(
-        "The rows are intact as of entry {applied}, but no other copy was found of {} damaged stream segments, with {}. {advice}If \
+        "The rows are intact as of entry {applied}, but no other copy was found of {} damaged stream segment(s), with {}. {advice}If \
          no member and no backup has them, you can keep all rows and lose the unreadable events. Stop the member with the latest \
          entry, and run this there: seachange rebuild --accept-lost-events --data {}",
         missing.len(),

@@ -60,11 +60,19 @@ pub async fn rebuild(
     loop {
         let started = clock.now();
         if let Some(repair) = partial.filter(|_| started >= partial_at) {
+            if logged.is_empty() {
+                (context.report_wait)(format!(
+                    "{reason}. It is verifying its files, and repairing the damaged ones"
+                ));
+            }
             match repair().await {
                 Ok(true) => return Ok(()),
                 Ok(false) => (partial, advice) = (None, String::new()),
                 Err(error @ RepairError::Peer(_)) => advice = format!(". {error}"),
                 Err(error) => advice = format!(". The damaged files cannot be repaired on their own: {error}"),
+            }
+            if logged.is_empty() && !advice.is_empty() {
+                info!(why = advice.trim_start_matches(". "), "the partial repair has failed");
             }
             partial_at = clock.now() + (clock.now() - started) * PARTIAL_PAUSE_FACTOR;
         }

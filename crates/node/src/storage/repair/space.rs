@@ -19,7 +19,8 @@ fn replaced(disk: &(dyn Disk + 'static), data: &Path) -> Result<[PathBuf; 2], Re
     ])
 }
 
-/// Fails if a download of `bytes` bytes, of which the node's snapshots have `reusable`, fits only after [`discard_replaced`].
+/// Fails if a download of `bytes` bytes, of which the node's snapshots have `reusable`, does not fit. The error tells
+/// whether it would after [`discard_replaced`].
 pub(super) fn require_beside(
     disk: &(dyn Disk + 'static),
     data: &Path,
@@ -31,10 +32,16 @@ pub(super) fn require_beside(
         .free_bytes(data)
         .unwrap_or(u64::MAX)
         .saturating_add(disk_usage(&[data.join(INCOMING)]));
-    if needed - reusable > free && needed - free <= replaced_bytes(disk, data)? {
-        return Err(RepairError::NoSpaceBeside);
+    if needed - reusable <= free {
+        return Ok(());
     }
-    Ok(())
+    match (needed - free).saturating_sub(replaced_bytes(disk, data)?) {
+        0 => Err(RepairError::NoSpaceBeside),
+        missing => Err(RepairError::Unusable(format!(
+            "the disk has no space for the other member's snapshot: free {} MiB",
+            missing.div_ceil(1 << 20)
+        ))),
+    }
 }
 
 /// Returns the space that [`discard_replaced`] frees. The snapshots share segments with the streams, which remain.

@@ -57,11 +57,15 @@ pub async fn backup(
     }
     let repaired = node::repair_offline(environment, backend, &copy, accepts_lost_events).await;
     let lost = repaired.map_err(|error| {
-        refused(
-            error
-                .to_string()
-                .replace(&*copy.to_string_lossy(), &from.to_string_lossy()),
-        )
+        let reason = error
+            .to_string()
+            .replace(&*copy.to_string_lossy(), &from.to_string_lossy());
+        if reason.contains("--accept-lost-events") {
+            return refused(format!(
+                "{reason}. To leave that directory unchanged, pass the flag to this command instead"
+            ));
+        }
+        refused(reason)
     })?;
     let survivor = if accepts_damage {
         node::salvage(environment, backend, &copy).await
