@@ -35,7 +35,7 @@ pub(crate) async fn needs_erase(
     context: &RequestContext,
     (collection, id): (&str, &str),
 ) -> Result<bool, ApiError> {
-    let (principal, command) = (context.principal(), Erase::of(collection, id, None).command()?);
+    let (principal, command) = (&context.requester, Erase::of(collection, id, None).command()?);
     let (catalog, caller) = (api.cluster.catalog(), principal.caller.as_ref());
     let permission = catalog.permission_to_send(caller, APPLICATION, ERASE_COMMAND, &command.payload);
     if catalog.has(Feature::Erasure) && catalog.allows(caller, &permission.action()) {

@@ -378,7 +378,7 @@ fn start_handle(
         standby_readings: Arc::default(),
         backup_probe: Arc::default(),
         erasure: Arc::new(crate::erasure::status::Status::new(config.retention)),
-        lost_events: crate::storage::lost_events::Reported::read(&*environment.disk, maintenance.lifecycle().data()),
+        lost_events: crate::storage::lost_events::Reported::read(&*environment.disk, &config.data),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         promoter: promoter(config, environment, applying, applied_state),
