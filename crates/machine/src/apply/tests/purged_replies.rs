@@ -29,7 +29,7 @@ pub(super) fn purge(run: &mut Run) -> u64 {
     run.machine.catalog().replies_left_by_purge("notes", None)
 }
 
-fn is_rejected(run: &mut Run, request: &Request) -> bool {
+pub(super) fn is_rejected(run: &mut Run, request: &Request) -> bool {
     matches!(send(run, request.clone()).outcome, Outcome::Failed(it) if it.code() == FailureCode::SequenceReused)
 }
 
