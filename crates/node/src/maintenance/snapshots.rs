@@ -49,9 +49,7 @@ pub async fn run(
         let applied = applied_bytes.load(Ordering::Relaxed);
         let added = applied - std::mem::replace(&mut counted, applied);
         pending_bytes += added;
-        // A purge never deletes the last segment.
-        let last_bytes = log.segment_bytes_after(Index(log.last().unwrap_or_default().0.0.saturating_sub(1)));
-        snapshot_store.set_purgeable_bytes(pending_bytes.saturating_sub(LOG_KEEP_BYTES_MIN.max(last_bytes)));
+        snapshot_store.set_purgeable_bytes(purgeable_bytes(&log, pending_bytes));
         backoff.observe(snapshot_store.copy_blocks_compaction(disk_space.snapshot_budget()));
         if added >= BUSY_BYTES {
             quiet_since = watch.now();
@@ -99,6 +97,12 @@ pub async fn run(
             }
         }
     }
+}
+
+/// Returns the most that a purge of the last `pending_bytes` frees. It never deletes the last segment.
+fn purgeable_bytes(log: &Log, pending_bytes: u64) -> u64 {
+    let last_bytes = log.segment_bytes_after(Index(log.last().unwrap_or_default().0.0.saturating_sub(1)));
+    pending_bytes.saturating_sub(LOG_KEEP_BYTES_MIN.max(last_bytes))
 }
 
 async fn create(maintenance: &Maintenance, drops_older: bool) -> Result<Arc<Header>, StorageError> {

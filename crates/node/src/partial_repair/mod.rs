@@ -3,6 +3,7 @@
 //! The node keeps its checkpoint. It links the intact files into the next state generation, and reads the missing rows and stream
 //! segments from any member that has them, including one that awaits its own repair. Nothing is replaced until the digest matches.
 
+mod lost_events;
 pub(crate) mod messages;
 mod provider;
 mod replay;
@@ -19,10 +20,11 @@ use store::state::{DamagedState, State, StateOptions};
 use store::streams::repair::damaged_segments;
 use tracing::info;
 
+pub use self::lost_events::LocalLosses;
 pub use self::provider::Provider;
 use self::sources::Sources;
+use crate::storage::checkpoint;
 use crate::storage::repair::{RepairContext, RepairError, log_positions};
-use crate::storage::{checkpoint, lost_events};
 use crate::tiering::LostEvents;
 
 /// The circumstances of a repair.
@@ -124,10 +126,5 @@ async fn repair(
         "repaired the damaged files"
     );
     // The placeholders are read, so that a repeated command also lists what an interrupted one has given up.
-    let mut lost = lost_events::list(disk, lifecycle.data())?;
-    for range in &mut lost {
-        let start = machine.stream_starts().get(&range.stream).copied();
-        range.first = range.first.max(start.unwrap_or_default());
-    }
-    Ok(Some(LostEvents::merged(lost)))
+    Ok(Some(lost_events::untrimmed(disk, lifecycle.data(), &machine)?))
 }

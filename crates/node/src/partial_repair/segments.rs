@@ -10,10 +10,10 @@ use store::streams;
 use store::streams::repair::{DamagedSegment, placeholders_after, read_remains};
 use tracing::info;
 
+use super::lost_events;
 use super::messages::Request;
 use super::sources::{OWN, Sources};
-use crate::storage::lost_events;
-use crate::storage::repair::{INCOMING, RepairContext, RepairError, check_disk_space};
+use crate::storage::repair::{INCOMING, RepairContext, RepairError, check_disk_space, set_segment_aside};
 use crate::storage::snapshots::SnapshotStore;
 
 /// The size beyond which a member's copy is not read. It is above the largest segment, and bounds the memory for a copy.
@@ -172,7 +172,7 @@ pub fn accept_loss(
         } else {
             Vec::new()
         };
-        lost_events::set_aside(disk, data, (&segment.stream, segment.offsets.start), &bytes)?;
+        set_segment_aside(disk, data, (&segment.stream, segment.offsets.start), &bytes)?;
         let ((kept, offsets), path) = (segment.without_damage(&bytes, machine.time())?, temporary(context)?);
         disk.open(&path)?.write_all_at(&kept, 0)?;
         info!(stream = segment.stream, ?offsets, "giving up unreadable events");

@@ -7,7 +7,6 @@ pub(crate) mod disk_space;
 pub(crate) mod error;
 pub(crate) mod history;
 pub(crate) mod jobs;
-pub(crate) mod lost_events;
 pub(crate) mod maintenance;
 pub(crate) mod repair;
 pub(crate) mod replay_retention;

@@ -378,17 +378,17 @@ fn start_handle(
         standby_readings: Arc::default(),
         backup_probe: Arc::default(),
         erasure: Arc::new(crate::erasure::status::Status::new(config.retention)),
-        lost_events: crate::storage::lost_events::Reported::read(&*environment.disk, &config.data),
+        lost_events: crate::partial_repair::LocalLosses::read(applying.maintenance.lifecycle()),
         tier,
         calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         promoter: promoter(config, environment, applying, applied_state),
-        backup: (config.backup.as_ref()).map(|options| {
-            Arc::new(BackupProgress::new(
-                options.destination.clone(),
-                environment.clock.clone(),
-            ))
-        }),
+        backup: backup_progress(config, environment),
     })
+}
+
+fn backup_progress(config: &Config, environment: &Environment) -> Option<Arc<BackupProgress>> {
+    let destination = config.backup.as_ref()?.destination.clone();
+    Some(Arc::new(BackupProgress::new(destination, environment.clock.clone())))
 }
 
 fn promoter(

@@ -16,17 +16,17 @@ use tracing::info;
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
 use super::fetch_files::{PARTS, reusable_bytes};
-use super::space;
+use super::{damaged_segments, space};
 use crate::limits::{
     DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
 use crate::peer::report::{self, Report, ReportRequest};
+use crate::storage::FILE_SNAPSHOT_LEVEL;
 use crate::storage::error::StorageError;
 use crate::storage::history::{self, Position};
 use crate::storage::snapshots::ChunkRequest;
-use crate::storage::{FILE_SNAPSHOT_LEVEL, lost_events};
 
 /// The number of chunks that are requested at once.
 const CHUNKS_IN_FLIGHT: u64 = 8;
@@ -205,7 +205,7 @@ impl Source {
                 let name = path.strip_prefix(&incoming).unwrap_or(&path);
                 return Err(self.report_damage(&name.to_string_lossy()).await);
             }
-            lost_events::before_replacing(disk, data, (&stream, segment.base), &path).map_err(text)?;
+            damaged_segments::before_replacing(disk, data, (&stream, segment.base), &path).map_err(text)?;
         }
         Ok(header)
     }

@@ -6,6 +6,7 @@
 
 mod aside;
 mod bundle;
+mod damaged_segments;
 mod error;
 mod fetch;
 mod fetch_files;
@@ -15,6 +16,7 @@ mod space;
 
 pub use aside::{delete_damaged_logs, set_log_aside};
 pub use bundle::{Bundle, INCOMING};
+pub use damaged_segments::{DAMAGED, set_segment_aside};
 pub use error::RepairError;
 pub use fetch::{Source, check_disk_space, sync_incoming};
 pub use install::{OpenBackend, RepairContext, install_received, log_positions, wait_for};

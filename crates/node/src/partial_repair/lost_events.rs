@@ -1,23 +1,22 @@
-//! The directory `damaged`, which keeps the former contents of the segments in which placeholders have replaced events.
-//!
-//! Placeholders are local to a node, so the node reports them until the operator deletes that directory.
+//! Lists the events that a node has given up. Placeholders are local to a node, so it reports them until the operator deletes the
+//! former segments.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use environment::Disk;
-use machine::{Offset, Problem, ProblemKind};
+use machine::{Machine, Offset, Problem, ProblemKind};
 use store::streams::repair::{placeholders_after, read_remains};
-use store::{durable, streams};
 
+use crate::state::lifecycle::Lifecycle;
+use crate::storage::repair::DAMAGED;
 use crate::tiering::LostEvents;
 
-const DAMAGED: &str = "damaged";
 /// The number of ranges that a finding names.
 const LISTED_MAX: usize = 5;
 
-pub fn of(stream: &str, offsets: Range<Offset>) -> LostEvents {
+pub(super) fn of(stream: &str, offsets: Range<Offset>) -> LostEvents {
     LostEvents {
         stream: stream.to_owned(),
         first: offsets.start,
@@ -25,50 +24,8 @@ pub fn of(stream: &str, offsets: Range<Offset>) -> LostEvents {
     }
 }
 
-/// Durably stores the contents of a segment. Other contents of the same segment remain, so a later file has a suffix. Blocks.
-pub fn set_aside(
-    disk: &(dyn Disk + 'static),
-    data: &Path,
-    (stream, base): (&str, Offset),
-    bytes: &[u8],
-) -> io::Result<()> {
-    let first = streams::segment_path(&data.join(DAMAGED), stream, base);
-    let (mut path, mut number) = (first.clone(), 1);
-    while disk.exists(&path)? && read_remains(disk, &path)? != bytes {
-        number += 1;
-        path = first.with_added_extension(number.to_string());
-    }
-    disk.create_dir_all(&data.join(DAMAGED).join(stream))?;
-    disk.write_whole(&path, bytes)?;
-    durable::sync_tree(disk, &data.join(DAMAGED))?;
-    disk.sync_dir(data)
-}
-
-/// Sets the node's own segment aside if the `received` one has other placeholders, because it may be the only copy of those
-/// events. Blocks.
-pub fn before_replacing(
-    disk: &(dyn Disk + 'static),
-    data: &Path,
-    (stream, base): (&str, Offset),
-    received: &Path,
-) -> io::Result<()> {
-    let own = streams::segment_path(&data.join("streams"), stream, base);
-    if !disk.exists(&own)? {
-        return Ok(());
-    }
-    let lost = placeholders_after(&read_remains(disk, received)?, 0);
-    if lost.is_empty() {
-        return Ok(());
-    }
-    let bytes = read_remains(disk, &own)?;
-    if placeholders_after(&bytes, 0) == lost {
-        return Ok(());
-    }
-    set_aside(disk, data, (stream, base), &bytes)
-}
-
 /// Returns the events that are lost in the segments that were set aside, including trimmed ones. Blocks.
-pub fn list(disk: &dyn Disk, data: &Path) -> io::Result<Vec<LostEvents>> {
+fn list(disk: &dyn Disk, data: &Path) -> io::Result<Vec<LostEvents>> {
     let mut ranges = Vec::new();
     if !disk.exists(&data.join(DAMAGED))? {
         return Ok(ranges);
@@ -87,16 +44,27 @@ pub fn list(disk: &dyn Disk, data: &Path) -> io::Result<Vec<LostEvents>> {
     Ok(LostEvents::merged(ranges))
 }
 
+/// Like [`list`], without the events that `machine` has trimmed.
+pub(super) fn untrimmed(disk: &dyn Disk, data: &Path, machine: &Machine) -> io::Result<Vec<LostEvents>> {
+    let mut lost = list(disk, data)?;
+    for range in &mut lost {
+        let start = machine.stream_starts().get(&range.stream).copied();
+        range.first = range.first.max(start.unwrap_or_default());
+    }
+    Ok(LostEvents::merged(lost))
+}
+
 /// The events that a node lacked when it started.
-pub struct Reported {
+pub struct LocalLosses {
     directory: PathBuf,
     ranges: Vec<LostEvents>,
 }
 
-impl Reported {
+impl LocalLosses {
     /// Blocks. A segment that cannot be read is left to the scrub.
-    pub fn read(disk: &dyn Disk, data: &Path) -> Reported {
-        Reported {
+    pub fn read(lifecycle: &Lifecycle) -> LocalLosses {
+        let (disk, data) = (&**lifecycle.disk(), lifecycle.data());
+        LocalLosses {
             directory: data.join(DAMAGED),
             ranges: list(disk, data).unwrap_or_default(),
         }
