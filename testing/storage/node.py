@@ -19,6 +19,7 @@ T = TypeVar("T")
 
 # Release 0.3.0, which `cargo xtask releases` provides.
 LEVEL_3_BINARY = ROOT / "target/releases/aa32723/seachange"
+LEVEL_4_BINARY = ROOT / "target/releases/bd3e794/seachange"
 # The codes in crates/node/src/log_code.rs that a kill must not cause, and failures that have no code.
 FAULTS = re.compile(
     r"(data|log|snapshot)_damaged|rebuild_started|entry_failed|task_restarted|history_conflict|panicked"

@@ -9,9 +9,9 @@ from pathlib import Path
 from backup_case import flip
 from harness import BINARY
 from model import Model
-from node import Node, Rejected, Workspace
+from node import LEVEL_4_BINARY, Node, Rejected, Workspace
 from test_full_disk import MOUNT
-from test_kills import PURGE_EAGERLY, form_cluster
+from test_kills import PURGE_EAGERLY
 
 RESERVE = 32 << 20
 
@@ -21,9 +21,15 @@ class RepairSpace(unittest.TestCase):
         self.workspace = self.enterContext(Workspace())
         self.leader, self.other, self.model = Node(self.workspace, "a"), Node(self.workspace, "b"), Model()
         self.node = Node(self.workspace, "c", f"--disk-reserve-bytes={RESERVE}")
-        form_cluster([self.leader, self.other], *PURGE_EAGERLY)
 
-    def join(self, batches=8, **variables):
+    def form(self, binary):
+        self.leader.start(*PURGE_EAGERLY, command=[binary])
+        self.leader.await_conversion()
+        self.other.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=[binary])
+        self.other.await_conversion()
+
+    def join(self, batches=8, others=BINARY, **variables):
+        self.form(others)
         self.node.data.mkdir()
         command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT.format(192), self.node.data, BINARY]
         self.node.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=command, variables=variables)
@@ -37,14 +43,23 @@ class RepairSpace(unittest.TestCase):
     def leave_free(self, size):
         (self.disk / "ballast").write_bytes(bytes(max(0, shutil.disk_usage(self.disk).free - size)))
 
-    def test_snapshot_replaces_a_state_that_it_does_not_fit_beside(self):
-        self.join(batches=16)
+    def destroy_state(self):
         self.node.until("the purge", lambda: self.node.metric("log_first_index") > 1)
         self.leave_free(RESERVE + (8 << 20))
         # Without its metadata, a file cannot be repaired on its own.
         for path in self.disk.glob("state*/tree/*/*"):
             path.write_bytes(bytes(path.stat().st_size))
         self.node.until("the damage", lambda: self.request_verify() or "data_damaged" in self.node.log.read_text())
+
+    def test_state_is_kept_if_the_sender_is_0_4_0(self):
+        self.join(batches=16, others=LEVEL_4_BINARY)
+        self.destroy_state()
+        self.node.until("the refusal", lambda: "cannot verify its own device" in self.node.log.read_text())
+        self.assertTrue(list(self.disk.glob("state*/tree/*/*")))
+
+    def test_snapshot_replaces_a_state_that_it_does_not_fit_beside(self):
+        self.join(batches=16)
+        self.destroy_state()
         self.node.until("the repair", lambda: "to make space" in self.node.log.read_text(), interval=0.1)
         self.model.check(self.node)
 
