@@ -92,6 +92,7 @@ fn new_node_is_not_overdue() {
         world.set_erasure(&[&a]).await;
         world.pass_erasure_time().await;
         let b = world.start("b", &[1], Some(&a.peer)).await;
+        let b = world.catch_up("b", b, &[&a]).await;
         for _ in 0..SECONDS * 10 {
             assert!(!is_overdue(&b, ""));
             world.environment.sleep(Duration::from_millis(100)).await;
