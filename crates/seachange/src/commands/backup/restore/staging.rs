@@ -71,8 +71,12 @@ impl Staging {
 
     /// Checks that `data` is new, is empty or has an interrupted restore, without writing anything.
     pub fn require_empty(data: &Path) -> Result<(), CliError> {
-        // The root of a new file system has `lost+found`.
-        let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != LOCK_FILE;
+        // The root of a new file system has `lost+found`. A restore can be interrupted before it has created its lock file.
+        let is_content = |entry: fs::DirEntry| {
+            let name = entry.file_name();
+            let is_empty = || fs::read_dir(entry.path()).is_ok_and(|entries| entries.count() == 0);
+            name != "lost+found" && name != LOCK_FILE && !(name == node::RESTORE_STAGING && is_empty())
+        };
         let is_interrupted =
             data.join(node::RESTORE_STAGING).join(LOCK_FILE).exists() && !data.join("identity").exists();
         if !is_interrupted && fs::read_dir(data).is_ok_and(|entries| entries.flatten().any(is_content)) {
@@ -149,6 +153,7 @@ mod tests {
         let (data, disk) = (tempfile::tempdir().unwrap(), environment::real::environment().disk);
         let leftovers = ["identity.new", "paused.new", "level-hold.new"].map(|name| data.path().join(name));
         fs::create_dir(data.path().join(node::RESTORE_STAGING)).unwrap();
+        Staging::require_empty(data.path()).unwrap();
         for path in leftovers.iter().chain([&data.path().join("restoring/lock")]) {
             fs::write(path, "").unwrap();
         }
