@@ -93,6 +93,7 @@ fn shard_of(full_key: &HashedKey) -> usize {
 }
 
 impl Shard {
+    #[inline(always)]
     fn get(&mut self, full_key: &[u8]) -> Option<Option<Row>> {
         if let Some(row) = self.young.get(full_key) {
             return Some(row.clone());
