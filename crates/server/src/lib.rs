@@ -28,6 +28,7 @@ pub mod log;
 pub mod metrics;
 pub mod operator;
 pub mod owner;
+mod repair_pause;
 mod reuse;
 pub mod running;
 pub mod samples;

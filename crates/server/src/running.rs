@@ -7,12 +7,13 @@ use environment::{BoxFuture, Environment, timeout};
 use futures::future::{Either, select};
 use machine::{Body, Decision, Feature, PlanMembers};
 use node::ExitReason;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::assemble::{Assembled, Binary, Error};
 use super::config::{Address, Config, Options, Settings};
 pub use super::launcher::Dependencies;
 use super::launcher::Launcher;
+use super::repair_pause::RepairPause;
 
 /// Pause between attempts to confirm that the node is still a member.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,6 +33,7 @@ pub struct Running {
     removed: bool,
     /// Whether a leader has confirmed the node's membership since it started. It is tracked only with `--reuse-removed`.
     was_member: bool,
+    repair_pause: RepairPause,
 }
 
 impl Running {
@@ -100,6 +102,7 @@ impl Running {
             node: Some(instance),
             removed: false,
             was_member: false,
+            repair_pause: RepairPause::default(),
         })
     }
 
@@ -165,6 +168,7 @@ impl Running {
                 },
                 ExitReason::Restart(reason) => {
                     warn!(target: log_target!(), reason, "restarting this node");
+                    self.pause_repeated_repair(&reason).await;
                     (reason, self.launcher.launch(may_reuse).await)
                 }
             };
@@ -173,12 +177,25 @@ impl Running {
                     info!(target: log_target!(), "this node is serving again");
                     (self.launcher.dependencies.began)(&instance);
                     self.node = Some(instance);
+                    self.repair_pause.record_start(self.launcher.environment.clock.now());
                 }
                 Err(error) => {
                     self.removed = error.removed().is_some();
                     return format!("{reason}; the restart also failed: {error}");
                 }
             }
+        }
+    }
+
+    async fn pause_repeated_repair(&mut self, reason: &str) {
+        let environment = &self.launcher.environment;
+        if let Some(pause) = self.repair_pause.before_restart(reason, environment.clock.now()) {
+            error!(
+                target: log_target!(),
+                seconds = pause.as_secs(),
+                "this node finds new damage after each repair, so it waits before the next one: replace its disk"
+            );
+            environment.sleep(pause).await;
         }
     }
 
