@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use client::{Admin, Options};
+
 use super::comparison::{Figures, compare, on_cluster};
-use super::{Arguments, CONNECTIONS, REST, fill, ms, without_errors};
+use super::{Arguments, CONNECTIONS, REST, WAIT_MAX, fill, ms, without_errors};
 use crate::load::{self, Load, Work};
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
 
 const ROW_BYTES: usize = 800;
+const POLL: Duration = Duration::from_millis(250);
 const SCRUBS: &str = "seachange_scans_total{result=\"ok\"}";
 
 /// The options of the scrub benchmark.
@@ -33,10 +36,10 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
 
 async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Figures> {
     let (rows, length) = (arguments.scrub.scrub_rows, arguments.length());
-    let (connections, admin) = (
-        cluster.connect(CONNECTIONS, true).await?,
-        seachange::admin(cluster.addresses())?,
-    );
+    let connections = cluster.connect(CONNECTIONS, true).await?;
+    let mut options = Options::new(cluster.addresses().to_vec());
+    options.deadline = WAIT_MAX;
+    let admin = Admin::new(environment::real::environment(), options)?;
     fill::all_documents(&connections, 1, rows, ROW_BYTES).await?;
     tokio::time::sleep(REST).await;
     let load = Load {
@@ -60,7 +63,19 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
 
     let scrubs = seachange::metric(&admin, SCRUBS).await?;
     admin.change_setting("scan-seconds", Some(1)).await?;
-    let with_files = load::run(load, length, &connections, async || ()).await?;
+    let mut completed = Ok(0.0);
+    let with_files = load::run(load, Duration::ZERO, &connections, async || {
+        let began = Instant::now();
+        while completed
+            .as_ref()
+            .is_ok_and(|count| *count < 1.0 || began.elapsed() < length)
+            && began.elapsed() < WAIT_MAX
+        {
+            tokio::time::sleep(POLL).await;
+            completed = seachange::metric(&admin, SCRUBS).await.map(|count| count - scrubs);
+        }
+    })
+    .await?;
     let mut figures = Figures::default();
     for (name, measured) in [
         ("without a scrub", without),
@@ -71,9 +86,6 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
         figures.add(format!("commands per second {name}"), measured.per_second);
         figures.add(format!("longest gap {name}, ms"), ms(measured.longest_gap));
     }
-    figures.add(
-        "periodic scrubs completed",
-        seachange::metric(&admin, SCRUBS).await? - scrubs,
-    );
+    figures.add("periodic scrubs completed", completed?);
     Ok(figures)
 }
