@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use environment::Instant;
+use store::format::Repair;
 
 /// The time for which a node must serve before its repair counts as a success.
 const STABLE_AFTER: Duration = Duration::from_secs(300);
@@ -21,9 +22,9 @@ impl RepairPause {
         self.serving_since = now;
     }
 
-    /// Returns the pause before a restart for this `reason`, if there is one.
-    pub fn before_restart(&mut self, reason: &str, now: Instant) -> Option<Duration> {
-        if !reason.contains("is damaged") {
+    /// Returns the pause before a restart that performs the `pending` repair, if there is one.
+    pub fn before_restart(&mut self, pending: Option<&Repair>, now: Instant) -> Option<Duration> {
+        if matches!(pending, None | Some(Repair::Install)) {
             return None;
         }
         let is_repeated = now < self.serving_since + STABLE_AFTER;
@@ -40,10 +41,11 @@ mod tests {
     #[test]
     fn only_repeated_repairs_are_delayed() {
         let (mut pause, now) = (RepairPause::default(), Instant::default());
-        let mut seconds = |reason, now| pause.before_restart(reason, now).map_or(0, |it| it.as_secs());
-        let pauses = [(); 11].map(|()| seconds("its data is damaged", now));
+        let rebuild = Repair::Rebuild { reason: String::new() };
+        let mut seconds = |repair, now| pause.before_restart(Some(repair), now).map_or(0, |it| it.as_secs());
+        let pauses = [(); 11].map(|()| seconds(&rebuild, now));
         assert_eq!(pauses, [0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60]);
-        assert_eq!(seconds("it has received a snapshot", now), 0);
-        assert_eq!(seconds("its log is damaged", now + STABLE_AFTER), 0);
+        assert_eq!(seconds(&Repair::Install, now), 0);
+        assert_eq!(seconds(&rebuild, now + STABLE_AFTER), 0);
     }
 }

@@ -168,7 +168,7 @@ impl Running {
                 },
                 ExitReason::Restart(reason) => {
                     warn!(target: log_target!(), reason, "restarting this node");
-                    self.pause_repeated_repair(&reason).await;
+                    self.pause_repeated_repair().await;
                     (reason, self.launcher.launch(may_reuse).await)
                 }
             };
@@ -187,9 +187,14 @@ impl Running {
         }
     }
 
-    async fn pause_repeated_repair(&mut self, reason: &str) {
+    async fn pause_repeated_repair(&mut self) {
         let environment = &self.launcher.environment;
-        if let Some(pause) = self.repair_pause.before_restart(reason, environment.clock.now()) {
+        let metadata = store::format::metadata::read(&*environment.disk, &self.launcher.config.data);
+        let pending = metadata.ok().and_then(|metadata| metadata.repair);
+        if let Some(pause) = self
+            .repair_pause
+            .before_restart(pending.as_ref(), environment.clock.now())
+        {
             error!(
                 target: log_target!(),
                 seconds = pause.as_secs(),
