@@ -83,8 +83,8 @@ settings! {
     StandbyLagMaxMs = 17, "standby-lag-max-ms", 500..=600_000;
     /// The number of voters that the leader maintains, by promoting spares and demoting unreachable voters. Requires level 5.
     Voters = 18, "voters", 1..=crate::limits::NODES_MAX as u64;
-    /// The time within which each node erases deleted and replaced values from its files. A stored reply is erased after a
-    /// quarter of this time at the earliest. Requires level 5.
+    /// The time within which each node erases deleted and replaced values from its files. A stored reply is kept for at least a
+    /// quarter of this time. Requires level 5.
     ErasureSeconds = 19, "erasure-seconds", 10..=366 * 24 * 3600;
 }
 

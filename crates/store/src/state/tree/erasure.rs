@@ -20,7 +20,7 @@ pub(super) enum Erasure {
     Done,
     /// The batches up to this one have yet to be merged into the base.
     Tables(SeqNo),
-    /// These blob files have yet to be dropped.
+    /// The blob files that have yet to be dropped.
     Blobs(BTreeSet<u64>),
     /// Readers may still have these versions.
     Retired(Vec<Weak<Version>>),
