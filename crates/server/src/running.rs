@@ -198,7 +198,7 @@ impl Running {
             error!(
                 target: log_target!(),
                 seconds = pause.as_secs(),
-                "this node finds new damage after each repair, so it waits before the next one: replace its disk"
+                "this node needs another repair soon after the last ones, so it waits first: check its disk, and the reasons above"
             );
             environment.sleep(pause).await;
         }
