@@ -240,6 +240,18 @@ features! {
     Erasure 5 "deleted values can stay in the nodes' files indefinitely, and one document's history cannot be deleted";
     /// A stream starts a new segment once its active one is partly trimmed, or spans a tenth of the retention time.
     SegmentRolls 5 "trimmed events stay on disk until their segment is full, or until the stream is empty";
+    /// A stream records the event version and the downcasts of its offsets, and apply checks a new version's downcasts.
+    StreamFormats 5 "an upgrade or a revert can change how stored events are converted, and a failing downcast is not reverted";
+    /// An application's stream can continue a topic.
+    ContinuedTopics 5 "an application's stream cannot continue a Kafka topic";
+    /// A Kafka record that only a formerly active version accepted fails alone, and records can have idempotency keys.
+    CommandRecords 5 "after a revert, one Kafka record of the reverted version makes its whole batch of commands fail";
+    /// A copy from Kafka carries offset gaps and unknown control records, and skips offsets that its source has deleted.
+    SparseImports 5 "a copy from Kafka stops at offset gaps, and if the source's retention overtakes it";
+    /// Size-based retention of a compacted topic counts the bytes of its batches as they were produced.
+    ProducedBytes 5 "retention.bytes of a compacted topic counts uncompressed bytes, and so deletes earlier than Kafka";
+    /// Consumer groups can use the protocol of KIP-848.
+    ConsumerProtocol 5 "Kafka consumers cannot use group.protocol=consumer (KIP-848)";
 }
 
 #[cfg(test)]
