@@ -31,8 +31,10 @@ use crate::documents::collections::{
 };
 use crate::documents::listing;
 use crate::http::route::{Priority, Route, RouteMatch, RouteTable, Scope, Traffic};
+use crate::kafka::groups::{changes as group_changes, routes as group_routes};
 use crate::kafka::import::routes as kafka_import;
-use crate::kafka::{group_changes, group_routes, producer_ids, redirect, topic_routes};
+use crate::kafka::transactions::producer_ids;
+use crate::kafka::{redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
 use crate::migration::topics as topic_migrations;

@@ -18,8 +18,8 @@ use machine::{AclResource, Action, Caller, Catalog};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 
 use super::Broker;
-use super::fetch_session::FetchSession;
 use super::leader_epoch::EpochPolicy;
+use super::log::fetch_session::FetchSession;
 use super::redirect::{Eviction, Purpose};
 use crate::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::limits::INPUT_BYTES;

@@ -12,16 +12,16 @@ use kafka::{Reader, Version, Wire};
 use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError, group_deletion_permission, group_permission};
 use machine::{AclOperation, AclResource, Catalog, Consumers, Offset};
 
-use super::connection::{Connection, find};
 use super::coordinator::as_coordinator;
 use super::membership::identity;
-use super::{add, map_partitions};
+use crate::kafka::connection::{Connection, find};
+use crate::kafka::{add, map_partitions};
 
 /// A partition with the offset and metadata to store for it, or with the error that prevents the update.
-pub(super) type OffsetUpdate = (u32, Result<(Option<Offset>, String), Code>);
+pub(in crate::kafka) type OffsetUpdate = (u32, Result<(Option<Offset>, String), Code>);
 
 impl Connection {
-    pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
+    pub(in crate::kafka) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
         let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
         // Reject non-members here. Apply treats a negative offset as a deletion, which does not require membership.
         let is_outsider = by.is_none()
@@ -44,7 +44,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn offset_delete(&self, request: OffsetDelete) -> OffsetDeleteResponse {
+    pub(in crate::kafka) async fn offset_delete(&self, request: OffsetDelete) -> OffsetDeleteResponse {
         let mut response = OffsetDeleteResponse::default();
         match self.subscribed(&request.group).await {
             Ok(subscribed) => {
@@ -90,7 +90,7 @@ impl Connection {
     }
 
     /// Returns the result of validating each offset update, and the valid updates.
-    pub(super) async fn check_offsets(
+    pub(in crate::kafka) async fn check_offsets(
         &self,
         group: &str,
         update: ByTopic<OffsetUpdate>,
@@ -128,7 +128,7 @@ impl Connection {
 
     /// Returns the committed offsets of groups. Any client with the `See` right can read the offsets, but their metadata
     /// requires access to the group.
-    pub(super) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
+    pub(in crate::kafka) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
         let fresh = self.broker.fresh().await.map_err(as_coordinator);
         let fetch = |query: GroupQuery| {
             let code = Code::of(
@@ -156,7 +156,7 @@ impl Connection {
         let deadline = clock.now() + self.broker.limits.request_time_max;
         for query in request.groups.into_iter().filter(|it| seen.insert(it.group.clone())) {
             // A small request can name many groups.
-            super::yield_now().await;
+            crate::kafka::yield_now().await;
             response.groups.push(if clock.now() <= deadline {
                 fetch(query)
             } else {
@@ -219,14 +219,14 @@ impl Connection {
 }
 
 /// Gives the partitions that passed validation the outcome of the operation.
-pub(super) fn with_outcome(checked: ByTopic<(u32, Code)>, outcome: Code) -> ByTopic<(u32, Code)> {
+pub(in crate::kafka) fn with_outcome(checked: ByTopic<(u32, Code)>, outcome: Code) -> ByTopic<(u32, Code)> {
     map_partitions(checked, |_, (partition, code)| {
         (partition, if code == Code::NONE { outcome } else { code })
     })
 }
 
 /// Returns the partitions in which `group` has a committed offset.
-pub(super) fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
+pub(in crate::kafka) fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
     let mut topics = ByTopic::new();
     for (stream, _) in consumers.named(group) {
         let (topic, partition) = catalog

@@ -12,9 +12,9 @@ use machine::kafka::{
 };
 use parking_lot::Mutex;
 
-use super::Broker;
-use super::batcher::await_result;
-use super::connection::Connection;
+use crate::kafka::Broker;
+use crate::kafka::batcher::await_result;
+use crate::kafka::connection::Connection;
 
 /// The interval between timeout checks.
 const TICK: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(100);
 const INITIAL_REBALANCE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(super) struct Coordinator(Mutex<CoordinatorState>);
+pub(in crate::kafka) struct Coordinator(Mutex<CoordinatorState>);
 
 #[derive(Default)]
 struct CoordinatorState {
@@ -71,7 +71,7 @@ impl GroupTimers {
     }
 }
 
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(in crate::kafka) async fn run(broker: Arc<Broker>) {
     while broker
         .stopping
         .unless_triggered(broker.environment.sleep(TICK))
@@ -91,7 +91,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 caller: None,
                 operation,
             };
-            queued.push(broker.queue(super::batcher::COORDINATOR, request).await);
+            queued.push(broker.queue(crate::kafka::batcher::COORDINATOR, request).await);
         }
         for queued in queued {
             // A failed operation is still due at the next tick, so the error can be ignored.
@@ -101,7 +101,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
 }
 
 /// Maps a log error to a code that makes members rediscover their coordinator without leaving their group.
-pub(super) fn as_coordinator(refusal: KafkaError) -> KafkaError {
+pub(in crate::kafka) fn as_coordinator(refusal: KafkaError) -> KafkaError {
     match refusal.code {
         Code::NOT_LEADER_OR_FOLLOWER => Code::NOT_COORDINATOR.into(),
         Code::REQUEST_TIMED_OUT | Code::KAFKA_STORAGE_ERROR => Code::COORDINATOR_NOT_AVAILABLE.into(),
@@ -112,7 +112,7 @@ pub(super) fn as_coordinator(refusal: KafkaError) -> KafkaError {
 impl Broker {
     /// Checks that this node is the coordinator. A new coordinator first catches up with the log, so that it does not
     /// reject a member whose join it has not applied yet.
-    pub(super) async fn ensure_coordinator(&self) -> Result<(), KafkaError> {
+    pub(in crate::kafka) async fn ensure_coordinator(&self) -> Result<(), KafkaError> {
         if !self.is_leader() {
             *self.coordinator.0.lock() = CoordinatorState::default();
             return Err(Code::NOT_COORDINATOR.into());
@@ -130,7 +130,7 @@ impl Broker {
 
     /// Returns whether this node lists the groups and transactions. Only the coordinator does, because clients query every
     /// node and concatenate the results. Without a coordinator, an empty list would be wrong.
-    pub(super) async fn lists_as_coordinator(&self) -> Result<bool, KafkaError> {
+    pub(in crate::kafka) async fn lists_as_coordinator(&self) -> Result<bool, KafkaError> {
         let has_leader = self.fresh_for_admin().await.is_ok() && self.leader().is_some();
         if has_leader {
             Ok(self.is_leader())
@@ -156,7 +156,7 @@ impl Broker {
         due.collect()
     }
 
-    pub(super) fn record_heartbeat(&self, group: &str, member: &str) {
+    pub(in crate::kafka) fn record_heartbeat(&self, group: &str, member: &str) {
         let mut watched = self.coordinator.0.lock();
         if let Some(heard) = watched
             .groups
@@ -168,7 +168,7 @@ impl Broker {
     }
 
     /// Waits until `check` returns a value for the member's group. The member's session is kept alive during the wait.
-    pub(super) async fn watch<T>(
+    pub(in crate::kafka) async fn watch<T>(
         &self,
         name: &str,
         member: &str,
@@ -189,12 +189,12 @@ impl Broker {
 }
 
 impl Connection {
-    pub(super) fn require_group(&self, group: &str) -> Result<(), KafkaError> {
+    pub(in crate::kafka) fn require_group(&self, group: &str) -> Result<(), KafkaError> {
         self.require(&group_permission(group), Code::GROUP_AUTHORIZATION_FAILED)
     }
 
     /// Authorizes a group operation and proposes it to the log.
-    pub(super) async fn step(&self, group: &str, step: GroupStep) -> OperationResult {
+    pub(in crate::kafka) async fn step(&self, group: &str, step: GroupStep) -> OperationResult {
         self.require(&step.required_permission(group), Code::GROUP_AUTHORIZATION_FAILED)?;
         let operation = Operation::Group {
             group: group.to_owned(),

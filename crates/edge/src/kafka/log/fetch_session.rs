@@ -13,7 +13,7 @@ use machine::kafka::Code;
 use machine::limits::TOPIC_NAME_BYTES_MAX;
 
 #[derive(Default)]
-pub(super) struct FetchSession {
+pub(in crate::kafka) struct FetchSession {
     /// The session id. 0 means that there is no session, and the partitions belong to a single request.
     pub id: i32,
     epoch_next: i32,
@@ -22,7 +22,7 @@ pub(super) struct FetchSession {
 }
 
 /// A partition that the client reads.
-pub(super) struct SessionPartition {
+pub(in crate::kafka) struct SessionPartition {
     pub topic: Arc<TopicRef>,
     pub request: FetchPartition,
     /// The start, last stable and end offsets that were last reported to the client.

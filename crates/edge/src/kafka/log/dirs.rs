@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka::messages::{DescribeLogDirs, DescribeLogDirsResponse, LogDir, StoredPartition};
 
-use super::add;
-use super::connection::Connection;
+use crate::kafka::add;
+use crate::kafka::connection::Connection;
 
 /// The name of the only directory. It is not a path, because clients need not know the node's file system.
 const DIRECTORY: &str = "streams";
 
 impl Connection {
-    pub(super) fn describe_log_dirs(&self, request: DescribeLogDirs) -> DescribeLogDirsResponse {
+    pub(in crate::kafka) fn describe_log_dirs(&self, request: DescribeLogDirs) -> DescribeLogDirsResponse {
         let (catalog, streams) = (self.broker.cluster.catalog(), self.broker.cluster.streams());
         let mut requested = BTreeMap::<String, BTreeSet<u32>>::new();
         for (topic, partitions) in request.topics.iter().flatten() {

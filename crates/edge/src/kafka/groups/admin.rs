@@ -11,9 +11,9 @@ use kafka::messages::{
 use machine::kafka::{Code, Group, GroupStep, Phase};
 use machine::{Acl, AclResource};
 
-use super::connection::Connection;
 use super::coordinator::as_coordinator;
-use super::{Broker, distinct};
+use crate::kafka::connection::Connection;
+use crate::kafka::{Broker, distinct};
 
 /// The type of all groups.
 const CLASSIC: &str = "classic";
@@ -21,14 +21,14 @@ const CLASSIC: &str = "classic";
 const NOT_FOUND_SINCE: i16 = 6;
 
 impl Broker {
-    pub(super) fn group(&self, name: &str) -> Option<Arc<Group>> {
+    pub(in crate::kafka) fn group(&self, name: &str) -> Option<Arc<Group>> {
         let named = || self.cluster.consumers().named(name).next().map(|_| Arc::default());
         self.topics.state().1.groups.get(name).cloned().or_else(named)
     }
 }
 
 impl Connection {
-    pub(super) async fn list_groups(&self, request: ListGroups) -> ListGroupsResponse {
+    pub(in crate::kafka) async fn list_groups(&self, request: ListGroups) -> ListGroupsResponse {
         let lists = self.broker.lists_as_coordinator().await;
         let passes = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
@@ -58,7 +58,11 @@ impl Connection {
         }
     }
 
-    pub(super) async fn describe_groups(&self, header: &Header, request: DescribeGroups) -> DescribeGroupsResponse {
+    pub(in crate::kafka) async fn describe_groups(
+        &self,
+        header: &Header,
+        request: DescribeGroups,
+    ) -> DescribeGroupsResponse {
         let fresh = self.broker.fresh().await.map_err(as_coordinator);
         let groups = distinct(request.groups).into_iter().map(|name| {
             let fresh = fresh.clone().and(self.require_describe(AclResource::Group, &name));
@@ -87,7 +91,7 @@ impl Connection {
     }
 
     /// Rejects a consumer of KIP-848. If the API were not advertised, librdkafka would wait for it without an error.
-    pub(super) fn reject_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
+    pub(in crate::kafka) fn reject_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
         let reason = "group.protocol=consumer is not supported: set group.protocol=classic";
         self.broker.log_rejected(self.transport.peer, reason);
         ConsumerGroupHeartbeatResponse {
@@ -96,7 +100,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn delete_groups(&self, request: DeleteGroups) -> DeleteGroupsResponse {
+    pub(in crate::kafka) async fn delete_groups(&self, request: DeleteGroups) -> DeleteGroupsResponse {
         let mut response = DeleteGroupsResponse::default();
         for name in request.groups {
             let code = Code::of(&self.step(&name, GroupStep::Delete).await);

@@ -9,10 +9,10 @@ use machine::AclResource;
 use machine::kafka::{Code, KafkaError, Transaction, TransactionStatus};
 use regex_lite::{Regex, RegexBuilder};
 
-use super::connection::Connection;
-use super::coordinator::as_coordinator;
-use super::distinct;
-use super::transactions::wire_producer;
+use super::requests::wire_producer;
+use crate::kafka::connection::Connection;
+use crate::kafka::distinct;
+use crate::kafka::groups::coordinator::as_coordinator;
 
 /// The number of transactional ids in one read.
 const PAGE_IDS: usize = 256;
@@ -47,7 +47,7 @@ fn compile(pattern: &str) -> Result<Regex, Code> {
 }
 
 impl Connection {
-    pub(super) async fn list_transactions(&self, request: ListTransactions) -> ListTransactionsResponse {
+    pub(in crate::kafka) async fn list_transactions(&self, request: ListTransactions) -> ListTransactionsResponse {
         let listed = self.matching_transactions(&request).await;
         let unknown = request.states.into_iter().filter(|it| !STATES.contains(&it.as_str()));
         ListTransactionsResponse {
@@ -95,7 +95,10 @@ impl Connection {
         Ok(listed)
     }
 
-    pub(super) async fn describe_transactions(&self, request: DescribeTransactions) -> DescribeTransactionsResponse {
+    pub(in crate::kafka) async fn describe_transactions(
+        &self,
+        request: DescribeTransactions,
+    ) -> DescribeTransactionsResponse {
         let fresh = self.broker.fresh().await.map_err(as_coordinator);
         let mut response = DescribeTransactionsResponse::default();
         for id in distinct(request.transactional_ids) {

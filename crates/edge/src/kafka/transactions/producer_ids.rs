@@ -11,11 +11,11 @@ use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducerEpoch
 use machine::log::codec::Codec;
 use machine::{Body, Caller, Decision, Fence};
 
-use super::connection::Connection;
-use super::redirect::successor_client;
-use super::transactions::{code_for, epoch_of, wire_producer};
+use super::requests::{code_for, epoch_of, wire_producer};
 use crate::codes::ApiError;
 use crate::http::error_sets::{WRITE, problems};
+use crate::kafka::connection::Connection;
+use crate::kafka::redirect::successor_client;
 use crate::service::Api;
 
 problems!(Problems: WRITE);
@@ -27,7 +27,11 @@ const RETRY: Code = Code::COORDINATOR_LOAD_IN_PROGRESS;
 const FENCED_SINCE: i16 = 4;
 
 impl Connection {
-    pub(super) async fn init_producer_id(&self, header: &Header, request: InitProducerId) -> InitProducerIdResponse {
+    pub(in crate::kafka) async fn init_producer_id(
+        &self,
+        header: &Header,
+        request: InitProducerId,
+    ) -> InitProducerIdResponse {
         let (code, producer) = match request.transactional_id.filter(|id| !id.is_empty()) {
             // Treating this request as that of a new producer would fence the current one.
             Some(_) if request.current.id < 0 && request.current != Default::default() => {

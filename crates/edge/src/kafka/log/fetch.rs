@@ -14,10 +14,10 @@ use kafka::messages::{AbortedTransaction, Fetch, FetchResponse, FetchedPartition
 use machine::kafka::{Code, KafkaError, Record, Source};
 use machine::{Catalog, EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, Pending, Prefetch, ReadError};
 
-use super::brokers::{id_of, members};
-use super::connection::{Connection, find};
 use super::fetch_session::SessionPartition;
-use super::{Broker, add};
+use crate::kafka::brokers::{id_of, members};
+use crate::kafka::connection::{Connection, find};
+use crate::kafka::{Broker, add};
 use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
 use crate::telemetry::Volume;
 
@@ -85,7 +85,7 @@ impl Round {
 }
 
 impl Connection {
-    pub(super) async fn fetch(&mut self, request: Fetch) -> FetchResponse {
+    pub(in crate::kafka) async fn fetch(&mut self, request: Fetch) -> FetchResponse {
         let new_id = (self.broker.environment.chance.next_u64() >> 33) as i32 | 1;
         if let Err(code) = self.fetches.update(&request, new_id) {
             return FetchResponse {
@@ -363,7 +363,7 @@ impl Broker {
     }
 }
 
-pub(super) fn read_error_code(error: &ReadError) -> Code {
+pub(in crate::kafka) fn read_error_code(error: &ReadError) -> Code {
     match error {
         ReadError::EventsTrimmed { .. } => Code::OFFSET_OUT_OF_RANGE,
         // With OFFSET_OUT_OF_RANGE, a consumer would silently jump to the start or the end.

@@ -13,25 +13,25 @@ use machine::kafka::{
 };
 use machine::{Action, Feature, Offset, Right};
 
-use super::connection::{Connection, find};
-use super::coordinator::as_coordinator;
-use super::map_partitions;
-use super::membership::identity;
-use super::offsets::with_outcome;
+use crate::kafka::connection::{Connection, find};
+use crate::kafka::groups::coordinator::as_coordinator;
+use crate::kafka::groups::membership::identity;
+use crate::kafka::groups::offsets::with_outcome;
+use crate::kafka::map_partitions;
 
 /// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn in which clients know `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 /// The first version of EndTxn and TxnOffsetCommit that belongs to version 2 of the transaction protocol.
 const PROTOCOL_2_SINCE: i16 = 5;
 
-pub(super) fn epoch_of(producer: &Producer) -> ProducerEpoch {
+pub(in crate::kafka) fn epoch_of(producer: &Producer) -> ProducerEpoch {
     ProducerEpoch {
         id: producer.id as u64,
         epoch: producer.epoch as u16,
     }
 }
 
-pub(super) fn wire_producer(producer: ProducerEpoch) -> Producer {
+pub(in crate::kafka) fn wire_producer(producer: ProducerEpoch) -> Producer {
     Producer {
         id: producer.id as i64,
         epoch: producer.epoch as i16,
@@ -39,7 +39,7 @@ pub(super) fn wire_producer(producer: ProducerEpoch) -> Producer {
 }
 
 /// Returns the error code of a result for a client that may not know `PRODUCER_FENCED`.
-pub(super) fn code_for(result: &OperationResult, knows_fenced: bool) -> Code {
+pub(in crate::kafka) fn code_for(result: &OperationResult, knows_fenced: bool) -> Code {
     match Code::of(result) {
         Code::PRODUCER_FENCED if !knows_fenced => Code::INVALID_PRODUCER_EPOCH,
         code => code,
@@ -49,7 +49,7 @@ pub(super) fn code_for(result: &OperationResult, knows_fenced: bool) -> Code {
 impl Connection {
     /// Fails below level 3. The code is the closest match among those that all clients treat as fatal. The reason is
     /// also logged, because the Java client does not display it.
-    pub(super) fn require_transactions(&self) -> Result<(), KafkaError> {
+    pub(in crate::kafka) fn require_transactions(&self) -> Result<(), KafkaError> {
         if self.broker.cluster.catalog().has(Feature::Transactions) {
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl Connection {
         Err(Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.with_reason(reason))
     }
 
-    pub(super) async fn step_transaction(&self, id: String, step: TransactionStep) -> OperationResult {
+    pub(in crate::kafka) async fn step_transaction(&self, id: String, step: TransactionStep) -> OperationResult {
         // A new coordinator first catches up, so that it knows the cluster's level.
         self.broker.ensure_coordinator().await?;
         self.require_transactions()?;
@@ -78,7 +78,7 @@ impl Connection {
         result
     }
 
-    pub(super) async fn add_partitions(
+    pub(in crate::kafka) async fn add_partitions(
         &self,
         header: &Header,
         request: AddPartitionsToTxn,
@@ -110,7 +110,11 @@ impl Connection {
         }
     }
 
-    pub(super) async fn add_offsets(&self, header: &Header, request: AddOffsetsToTxn) -> AddOffsetsToTxnResponse {
+    pub(in crate::kafka) async fn add_offsets(
+        &self,
+        header: &Header,
+        request: AddOffsetsToTxn,
+    ) -> AddOffsetsToTxnResponse {
         let step = TransactionStep::AddGroup {
             by: epoch_of(&request.producer),
             group: request.group,
@@ -122,7 +126,11 @@ impl Connection {
         }
     }
 
-    pub(super) async fn txn_offset_commit(&self, header: &Header, request: TxnOffsetCommit) -> TxnOffsetCommitResponse {
+    pub(in crate::kafka) async fn txn_offset_commit(
+        &self,
+        header: &Header,
+        request: TxnOffsetCommit,
+    ) -> TxnOffsetCommitResponse {
         let update = map_partitions(request.topics, |_, commit| {
             let update = if commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
                 Ok((commit.offset.try_into().ok().map(Offset), commit.metadata))
@@ -148,7 +156,7 @@ impl Connection {
         TxnOffsetCommitResponse { throttle_ms: 0, topics }
     }
 
-    pub(super) async fn end_transaction(&self, header: &Header, request: EndTxn) -> EndTxnResponse {
+    pub(in crate::kafka) async fn end_transaction(&self, header: &Header, request: EndTxn) -> EndTxnResponse {
         let step = TransactionStep::End {
             by: epoch_of(&request.producer),
             commits: request.commits,

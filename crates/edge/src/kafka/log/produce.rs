@@ -14,10 +14,10 @@ use machine::kafka::{
 };
 use machine::{Action, Catalog, Feature, Right, TimeMs};
 
-use super::batcher::{Queued, await_result};
-use super::connection::{Connection, Response, find};
 use super::record_errors::{LISTED_MAX, Rejection, TimeLimits, check_records};
-use super::{add, yield_now};
+use crate::kafka::batcher::{Queued, await_result};
+use crate::kafka::connection::{Connection, Response, find};
+use crate::kafka::{add, yield_now};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 use crate::server::error::ConnectionError;
 use crate::telemetry::Volume;
@@ -57,7 +57,7 @@ struct PendingBatch {
 
 impl Connection {
     /// Queues the request's batches. The response waits until they are committed and applied, even with `acks=1`.
-    pub(super) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
+    pub(in crate::kafka) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
         let broker = self.broker.clone();
         let clock = &self.broker.environment.clock;
         let (mut queued, deadline) = (Vec::new(), clock.now() + broker.limits.hold_max);

@@ -9,12 +9,12 @@ use kafka::messages::{
 use machine::kafka::{Code, Group, GroupStep, Identity, KafkaError, Member, Phase};
 use machine::limits::NAME_BYTES_MAX;
 
-use super::connection::Connection;
+use crate::kafka::connection::Connection;
 
 /// The maximum number of issued but unused member ids per connection.
 const OFFERED_MAX: usize = 16;
 
-pub(super) fn identity(id: String, instance: Option<String>, generation: i32) -> Identity {
+pub(in crate::kafka) fn identity(id: String, instance: Option<String>, generation: i32) -> Identity {
     Identity {
         id,
         instance,
@@ -23,7 +23,7 @@ pub(super) fn identity(id: String, instance: Option<String>, generation: i32) ->
 }
 
 impl Connection {
-    pub(super) async fn join_group(&mut self, header: &Header, mut request: JoinGroup) -> JoinGroupResponse {
+    pub(in crate::kafka) async fn join_group(&mut self, header: &Header, mut request: JoinGroup) -> JoinGroupResponse {
         let requested_member = request.member.clone();
         let (code, member) = match self.join(header, &mut request).await.map_err(|error| error.code) {
             Ok(response) => return response,
@@ -86,7 +86,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn sync_group(&self, request: SyncGroup) -> SyncGroupResponse {
+    pub(in crate::kafka) async fn sync_group(&self, request: SyncGroup) -> SyncGroupResponse {
         self.sync(request).await.unwrap_or_else(|error| SyncGroupResponse {
             code: error.code,
             ..Default::default()
@@ -118,7 +118,7 @@ impl Connection {
         self.broker.watch(&request.group, &who.id, assigned).await
     }
 
-    pub(super) async fn heartbeat(&self, request: Heartbeat) -> HeartbeatResponse {
+    pub(in crate::kafka) async fn heartbeat(&self, request: Heartbeat) -> HeartbeatResponse {
         let who = identity(request.member, request.instance, request.generation);
         let heard = async {
             self.require_group(&request.group)?;
@@ -134,7 +134,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn leave_group(&self, request: LeaveGroup) -> LeaveGroupResponse {
+    pub(in crate::kafka) async fn leave_group(&self, request: LeaveGroup) -> LeaveGroupResponse {
         let mut response = LeaveGroupResponse::default();
         if request.members.is_empty() {
             let leave = GroupStep::Leave {

@@ -8,9 +8,9 @@ use kafka::messages::{
 use machine::kafka::{Code, KafkaError};
 use machine::{AclResource, Catalog, Offset, TimeMs};
 
-use super::connection::{Connection, find};
 use super::fetch::read_error_code;
-use super::{Broker, add, flat, map_partitions};
+use crate::kafka::connection::{Connection, find};
+use crate::kafka::{Broker, add, flat, map_partitions};
 use crate::streams::partition::{PartitionError, PartitionReader};
 
 /// Special timestamp values.
@@ -21,7 +21,7 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
 impl Connection {
-    pub(super) async fn list_offsets(&self, request: ListOffsets) -> ListOffsetsResponse {
+    pub(in crate::kafka) async fn list_offsets(&self, request: ListOffsets) -> ListOffsetsResponse {
         let (fresh, mut response) = (self.broker.fresh().await, ListOffsetsResponse::default());
         let deadline = self.broker.environment.clock.now() + self.broker.limits.request_time_max;
         for (topic, query) in flat(&request.topics) {
@@ -78,7 +78,10 @@ impl Connection {
     }
 
     /// Returns the partition's end offset for every epoch, because records that were served are never truncated.
-    pub(super) async fn offset_for_leader_epoch(&self, request: OffsetForLeaderEpoch) -> OffsetForLeaderEpochResponse {
+    pub(in crate::kafka) async fn offset_for_leader_epoch(
+        &self,
+        request: OffsetForLeaderEpoch,
+    ) -> OffsetForLeaderEpochResponse {
         let fresh = self.broker.fresh().await;
         let topics = map_partitions(request.topics, |topic, query| {
             let stream = self

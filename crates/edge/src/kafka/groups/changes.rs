@@ -9,12 +9,12 @@ use machine::kafka::{
 };
 use machine::{Body, Catalog, Decision, Offset, TimeMs};
 
-use super::connection::find;
-use super::flat;
 use super::offsets::committed_in;
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::UrlPath;
+use crate::kafka::connection::find;
+use crate::kafka::flat;
 use crate::routing::forward::Forward;
 use crate::routing::router::Routed;
 use crate::service::{Api, Written};

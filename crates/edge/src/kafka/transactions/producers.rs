@@ -6,14 +6,14 @@ use std::sync::Arc;
 use kafka::messages::{ActiveProducer, ByTopic, DescribeProducers, DescribeProducersResponse, PartitionProducers};
 use machine::kafka::{Code, KafkaError, PartitionProducer, ProducerQuery};
 
-use super::connection::{Connection, find};
-use super::fetch::read_error_code;
-use super::{Broker, add, distinct, flat};
+use crate::kafka::connection::{Connection, find};
+use crate::kafka::log::fetch::read_error_code;
+use crate::kafka::{Broker, add, distinct, flat};
 
 type Producers<'t> = BTreeMap<&'t str, BTreeMap<u32, Vec<PartitionProducer>>>;
 
 impl Connection {
-    pub(super) async fn describe_producers(&self, request: DescribeProducers) -> DescribeProducersResponse {
+    pub(in crate::kafka) async fn describe_producers(&self, request: DescribeProducers) -> DescribeProducersResponse {
         let (found, mut response) = (
             self.broker.producers_of(&request.topics).await,
             DescribeProducersResponse::default(),

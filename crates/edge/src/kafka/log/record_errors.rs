@@ -5,12 +5,12 @@ use machine::kafka::{Code, Config, KafkaError, Topic};
 use machine::{Offset, TimeMs};
 
 /// The most records that one response names. A compressed batch can have millions.
-pub(super) const LISTED_MAX: usize = 10_000;
+pub(in crate::kafka) const LISTED_MAX: usize = 10_000;
 const NO_KEY: &str = "a record in a compacted topic must have a key";
 
 /// The reason why a batch is rejected, with the position and the fault of each invalid record.
 #[derive(Debug)]
-pub(super) struct Rejection {
+pub(in crate::kafka) struct Rejection {
     pub error: KafkaError,
     pub records: Vec<(i32, Option<String>)>,
 }
@@ -25,7 +25,7 @@ impl From<KafkaError> for Rejection {
 }
 
 /// A topic's limits on the timestamps of records, each with the name of its config.
-pub(super) struct TimeLimits {
+pub(in crate::kafka) struct TimeLimits {
     now: TimeMs,
     ahead: (u64, &'static str),
     behind: (u64, &'static str),
@@ -56,7 +56,11 @@ impl TimeLimits {
 }
 
 /// Checks each record's key and, if there are limits, its timestamp.
-pub(super) fn check_records(batch: &Batch, needs_keys: bool, limits: Option<&TimeLimits>) -> Result<(), Rejection> {
+pub(in crate::kafka) fn check_records(
+    batch: &Batch,
+    needs_keys: bool,
+    limits: Option<&TimeLimits>,
+) -> Result<(), Rejection> {
     let (mut records, mut position, mut timestamp_error) = (Vec::new(), 0, None);
     batch.scan(Offset(0), |_, record| {
         if needs_keys && record.key.is_none() {
