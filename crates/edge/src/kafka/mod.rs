@@ -76,6 +76,7 @@ pub(crate) struct Broker {
     rejection_log: Rarely,
     closure_log: Rarely,
     unsupported_log: Rarely,
+    ignored_key_log: Rarely,
 }
 
 impl Broker {
@@ -104,6 +105,7 @@ impl Broker {
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
             closure_log: Rarely::every(REJECTION_LOG_INTERVAL),
             unsupported_log: Rarely::every(REJECTION_LOG_INTERVAL),
+            ignored_key_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });
         environment.spawn_essential("kafka-packer", batcher::run(broker.clone(), waiting));
         let task = broker.clone();

@@ -64,12 +64,24 @@ impl<'a> CallKeys<'a> {
     fn cause(&self, buffer: &mut RowBuffer<'_>) -> Result<Option<u128>, Misuse> {
         let command = self.command;
         let incarnation = buffer.tables.catalog.incarnations.get(command.application).copied();
+        // A key can be used again after it has expired, so only the application can decide that it identifies a call.
+        let propagates_keys = || {
+            buffer
+                .tables
+                .contract()
+                .is_some_and(|contract| contract.propagates_keys)
+        };
+        let key = command.request_key.filter(|_| propagates_keys()).zip(incarnation);
+        let by_key =
+            key.map(|(key, incarnation)| sha256_of_parts(&[b"key", &incarnation.to_le_bytes(), key.as_bytes()]));
         let identity = match self.trigger {
             // The payload is omitted, because the endpoint may respond differently the second time.
             Trigger::Result(call) => return Ok(Some(sha256_of_parts(&[b"result", &call.0.to_le_bytes()]))),
             Trigger::Timer { due, key } if !is_latest_timer(buffer, *due, key)? => None,
             Trigger::Timer { due, key } => incarnation
                 .map(|incarnation| sha256_of_parts(&[b"timer", &incarnation.to_le_bytes(), &due.0.to_le_bytes(), key])),
+            // Unlike a sequence number, a key outlasts its producer.
+            Trigger::Record { .. } if by_key.is_some() => by_key,
             Trigger::Record {
                 producer,
                 epoch,
@@ -79,15 +91,7 @@ impl<'a> CallKeys<'a> {
                 Some(sha256_of_parts(&[b"record", numbers.as_flattened()]))
             }
             Trigger::Request => match command.request_key {
-                // A key can be used again after it has expired, so only the application can decide that it identifies a call.
-                Some(key) => incarnation
-                    .filter(|_| {
-                        buffer
-                            .tables
-                            .contract()
-                            .is_some_and(|contract| contract.propagates_keys)
-                    })
-                    .map(|incarnation| sha256_of_parts(&[b"key", &incarnation.to_le_bytes(), key.as_bytes()])),
+                Some(_) => by_key,
                 None => command.idempotency_key.map(|position| {
                     let numbers = [position.session.0, position.sequence.0].map(u64::to_le_bytes);
                     sha256_of_parts(&[b"session", numbers.as_flattened()])

@@ -1,6 +1,7 @@
 //! Kafka records that are run as commands. Each command appends one reply to `APP.commands.out`, at the offset that is
 //! returned to the producer.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
@@ -11,7 +12,17 @@ use crate::command::fuel_budget::Proposer;
 use crate::command::run::required_upcasts;
 use crate::command::tables::Tables;
 use crate::tables::model::json::quoted;
-use crate::{Caller, EVENT_VERSION_FIRST, Failure, Machine, Offset, Outcome, Reply, RequestView};
+use crate::{
+    ArchivedVersion, Caller, Contract, EVENT_VERSION_FIRST, Failure, Feature, Machine, Manifest, Offset, Outcome,
+    Reply, RequestView, StateError, Stop, World,
+};
+
+const KEY_HEADER: &str = "seachange-idempotency-key";
+/// The limit of the HTTP header. Changing it requires a new level.
+const KEY_BYTES_MAX: usize = 255;
+
+/// A command's name and payload version.
+type Signature<'r> = (&'r str, u16);
 
 impl Record {
     fn header(&self, name: &str) -> Option<&[u8]> {
@@ -24,6 +35,25 @@ impl Record {
     pub fn command(&self) -> Option<&str> {
         let name = std::str::from_utf8(self.header("command").or(self.key.as_deref())?).ok();
         name.filter(|name| crate::manifest::is_name(name))
+    }
+
+    /// Returns whether a record in a command topic has an idempotency key, valid or not.
+    #[must_use]
+    pub fn has_idempotency_key(&self) -> bool {
+        self.header(KEY_HEADER).is_some()
+    }
+
+    fn request_key(&self) -> Result<Option<&str>, KafkaError> {
+        let Some(key) = self.header(KEY_HEADER) else {
+            return Ok(None);
+        };
+        let is_valid = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.iter().all(|byte| (b' '..=b'~').contains(byte));
+        let key = std::str::from_utf8(key).ok().filter(|_| is_valid);
+        key.map(Some).ok_or_else(|| {
+            invalid(&format!(
+                "the `{KEY_HEADER}` header must have 1 to {KEY_BYTES_MAX} printable ASCII characters"
+            ))
+        })
     }
 
     fn as_command<'a>(
@@ -59,6 +89,18 @@ fn invalid(reason: &str) -> KafkaError {
     Code::INVALID_RECORD.with_reason(format!("{reason}; no record of the batch was applied"))
 }
 
+/// Returns whether a version accepts a command from clients, directly or through upcasts.
+fn accepts(manifest: &Manifest, contract: Option<&Contract>, (command, version): Signature<'_>) -> bool {
+    match contract {
+        Some(contract) => {
+            !contract.internal.contains(command) && contract.upcasts_of(manifest, command, version).is_some()
+        }
+        None => manifest
+            .command(command)
+            .is_some_and(|spec| spec.versions.contains(&version)),
+    }
+}
+
 impl ApplyContext<'_, '_> {
     /// Runs the records until the application has used its budget. `earlier` records of their batch have already run.
     pub(super) fn run_commands(
@@ -71,7 +113,15 @@ impl ApplyContext<'_, '_> {
     ) -> Result<Offset, OperationError> {
         let (is_started, first) = (earlier > 0, batch.map(|batch| batch.after(earlier)));
         let requests = self.commands_in(caller, application, records, is_started)?;
-        let (index, stream) = (self.index, replies_of(application));
+        // A producer takes an acknowledgement for success, so it must not get one while its commands cannot run.
+        if !is_started && let Some(obstacle) = self.machine.admit_keys(&requests, self.world.txn)? {
+            let reason = format!(
+                "{}; no record of the batch was applied",
+                Failure::from(obstacle).message()
+            );
+            return Err(Code::POLICY_VIOLATION.with_reason(reason).into());
+        }
+        let stream = replies_of(application);
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
         // The other cluster of a migration may be at level 4, where the retry of a partly run batch is a fatal error.
         let journal = self.machine.catalog.journals.get(application);
@@ -81,61 +131,136 @@ impl ApplyContext<'_, '_> {
                 self.commands_left = (records.len() - done) as u32;
                 break;
             }
-            let position = self.machine.commands_run.len();
             let trigger = first.map_or(Trigger::Request, |first| Trigger::Record {
                 producer: first.producer,
                 epoch: first.epoch,
                 sequence: first.after(done as u32).first,
             });
-            let run = |machine: &mut Machine| machine.run(index, position, &request, self.world);
-            let outcome = match is_started.then(|| self.machine.denied(&request)).flatten() {
-                Some(denied) => denied,
-                None => self.machine.triggered_by(trigger, run).map_err(OperationError::Stop)?,
-            };
-            let reply = Reply { index, outcome };
+            let (reply, has_run) = self
+                .run_record(&request, trigger, is_started)
+                .map_err(OperationError::Stop)?;
             reply.encode_for_digest(&self.machine.catalog, &mut self.machine.trail);
             let value = format!(
-                "{{\"index\":{index},\"command\":{},{}}}",
+                "{{\"index\":{},\"command\":{},{}}}",
+                reply.index,
                 quoted(request.command),
                 self.outcome_fields(&reply.outcome)
             );
             let key = record.header("correlation-id").or(record.key.as_deref());
             self.machine
                 .emit(&stream, (key, value.as_bytes()), EVENT_VERSION_FIRST, self.world.txn);
-            self.machine.commands_run.push((request.to_request(), reply.outcome));
+            if has_run {
+                self.machine.commands_run.push((request.to_request(), reply.outcome));
+            }
         }
+        debug_assert_eq!(
+            self.machine.position.streams.get(&stream).map_or(0, |end| end.0) - base.0,
+            records.len() as u64 - u64::from(self.commands_left),
+            "each record that is not deferred has one reply"
+        );
         Ok(base)
     }
 
+    /// Returns a record's reply, and false if its idempotency key has determined that reply instead of the application.
+    fn run_record(
+        &mut self,
+        request: &RequestView<'_>,
+        trigger: Trigger,
+        is_started: bool,
+    ) -> Result<(Reply, bool), Stop> {
+        let index = self.index;
+        let position = self.machine.commands_run.len();
+        let mut has_run = false;
+        let run = |machine: &mut Machine, world: &mut World<'_>| {
+            has_run = true;
+            match is_started.then(|| machine.denied(request)).flatten() {
+                Some(denied) => Ok(denied),
+                None => machine.triggered_by(trigger, |machine| machine.run(index, position, request, world)),
+            }
+        };
+        let reply = match request.request_key {
+            Some(_) => self.machine.deduplicate(index, request, self.world, run)?,
+            None => Reply {
+                index,
+                outcome: run(self.machine, self.world)?,
+            },
+        };
+        Ok((reply, has_run))
+    }
+
     /// Converts the records to requests and validates them. A batch has only one error code, so one invalid record
-    /// rejects the whole batch. Once a batch has started, such a record fails alone.
+    /// rejects the whole batch. Once a batch has started, a record that is no longer accepted fails alone.
     fn commands_in<'r>(
         &self,
         caller: Option<&Caller>,
         application: &'r str,
         records: &'r [Record],
         is_started: bool,
-    ) -> Result<Vec<RequestView<'r>>, KafkaError> {
+    ) -> Result<Vec<RequestView<'r>>, OperationError> {
         let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         if self.machine.importing_change(application).is_some() {
-            return Err(Code::POLICY_VIOLATION.with_reason(format!(
-                "{application} is being migrated from another cluster, which still serves it"
-            )));
+            let reason = format!("{application} is being migrated from another cluster, which still serves it");
+            return Err(Code::POLICY_VIOLATION.with_reason(reason).into());
         }
         let shared = caller.cloned().map(Arc::new);
-        let checked = records.iter().map(|record| {
-            let request = record.as_command(application, shared.clone())?;
-            if is_started {
-                return Ok(request);
+        let has_feature = self.machine.catalog.has(Feature::CommandRecords);
+        let mut requests = Vec::with_capacity(records.len());
+        let mut unaccepted = Vec::new();
+        for record in records {
+            let mut request = record.as_command(application, shared.clone())?;
+            if has_feature {
+                // A batch that started before the level was raised can have an invalid key.
+                request.request_key = record
+                    .request_key()
+                    .or_else(|error| is_started.then_some(None).ok_or(error))?;
             }
-            let permission = self.machine.permission_for(&request);
-            self.require(caller, &permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
-            let rejected = |failure: Failure| invalid(&failure.message());
-            tables.require_public(request.command).map_err(rejected)?;
-            required_upcasts(&tables, &request).map_err(rejected)?;
-            Ok(request)
-        });
-        checked.collect()
+            if !is_started {
+                let permission = self.machine.permission_for(&request);
+                self.require(caller, &permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+                let accepted = tables.require_public(request.command);
+                if let Err(failure) = accepted.and_then(|()| required_upcasts(&tables, &request)) {
+                    if !has_feature {
+                        return Err(invalid(&failure.message()).into());
+                    }
+                    // A cutover copies a stored reply, but not necessarily the version that gave it.
+                    if !self.machine.is_key_stored(&request, &*self.world.txn)? {
+                        unaccepted.push(((request.command, request.version), failure));
+                    }
+                }
+            }
+            requests.push(request);
+        }
+        if unaccepted.is_empty() {
+            return Ok(requests);
+        }
+        let unknown = self.never_accepted(
+            application,
+            unaccepted.iter().map(|(signature, _)| *signature).collect(),
+        )?;
+        match unaccepted.iter().find(|(signature, _)| unknown.contains(signature)) {
+            Some((_, failure)) => Err(invalid(&failure.message()).into()),
+            None => Ok(requests),
+        }
+    }
+
+    /// Removes the commands that any version has accepted while it was active.
+    #[cold]
+    fn never_accepted<'r>(
+        &self,
+        application: &str,
+        mut commands: BTreeSet<Signature<'r>>,
+    ) -> Result<BTreeSet<Signature<'r>>, StateError> {
+        let catalog = &self.machine.catalog;
+        let known = catalog.applications.get(application).into_iter();
+        for version in known.flat_map(|known| known.activated_versions()) {
+            commands.retain(|command| !accepts(&version.manifest, catalog.contract_of(version), *command));
+        }
+        if !commands.is_empty() {
+            ArchivedVersion::for_each(&*self.world.txn, application, &mut |archived| {
+                commands.retain(|command| !accepts(&archived.version.manifest, archived.contract.as_ref(), *command));
+            })?;
+        }
+        Ok(commands)
     }
 
     /// Formats an outcome as the members of a JSON object. Nodes compare the result, so a failure includes its code but
@@ -145,7 +270,8 @@ impl ApplyContext<'_, '_> {
             Outcome::Applied(reply) => ("applied", reply),
             Outcome::Refused(reply) => ("refused", reply),
             Outcome::Failed(failure) => return format!(r#""outcome":"failed","code":"{}""#, failure.code().name()),
-            Outcome::SessionExpired => return r#""outcome":"failed""#.to_owned(),
+            // Only an erased reply of a key has this outcome.
+            Outcome::SessionExpired => return r#""outcome":"failed","code":"session_expired""#.to_owned(),
         };
         let Some(left) = self.reply_bytes_left.checked_sub(reply.len()) else {
             return format!(r#""outcome":"{how}","reply_bytes":{}"#, reply.len());

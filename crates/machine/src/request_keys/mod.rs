@@ -1,4 +1,5 @@
-//! Request keys, which clients send as `Idempotency-Key` to have a command applied once without a session.
+//! Request keys, which clients send as `Idempotency-Key` or in a Kafka record, to have a command applied once without
+//! a session.
 
 mod erasure;
 pub mod model;
@@ -81,12 +82,35 @@ impl Machine {
             }
             return Ok(Some(record.reply));
         }
+        Ok(self.admit_key(request, txn)?.map(failed))
+    }
+
+    /// Returns the reason why the first new key of a batch would be rejected. All requests must have the same caller and
+    /// application.
+    pub(crate) fn admit_keys(
+        &mut self,
+        requests: &[RequestView<'_>],
+        txn: &mut dyn StateTxn,
+    ) -> Result<Option<Cause>, StateError> {
+        for request in requests.iter().filter(|request| request.request_key.is_some()) {
+            if self.key_obstacle(Some(request.application)).is_none() {
+                break;
+            }
+            if !self.is_key_stored(request, txn)? {
+                return self.admit_key(request, txn);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Deletes some expired keys, and returns the reason why a request's new key is rejected.
+    fn admit_key(&mut self, request: &RequestView<'_>, txn: &mut dyn StateTxn) -> Result<Option<Cause>, StateError> {
         self.delete_expired_keys(DELETIONS_PER_KEY, txn)?;
         let obstacle = self.key_obstacle_for(request.application, || key_holder(request.caller.as_deref()), txn)?;
         if obstacle.is_some() && !std::mem::replace(&mut self.request_keys.has_rejected, true) {
             self.save_key_summary(txn)?;
         }
-        Ok(obstacle.map(failed))
+        Ok(obstacle)
     }
 
     /// Returns the reason why a principal's new key would be rejected.
@@ -139,8 +163,13 @@ impl Machine {
         Ok(None)
     }
 
+    pub(crate) fn is_key_stored(&self, request: &RequestView<'_>, state: &dyn StateRead) -> Result<bool, StateError> {
+        Ok(request.request_key.is_some() && self.find_key(id_of(request), state)?.is_some())
+    }
+
+    /// Like [`Machine::is_key_stored`], but ignores errors. Apply must not use it.
     pub(crate) fn has_key(&self, request: &RequestView<'_>, state: &dyn StateRead) -> bool {
-        request.request_key.is_some() && matches!(self.find_key(id_of(request), state), Ok(Some(_)))
+        self.is_key_stored(request, state).unwrap_or(false)
     }
 
     fn remember_key(

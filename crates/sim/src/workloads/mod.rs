@@ -5,6 +5,7 @@
 
 mod budgets;
 pub mod calls;
+mod command_records;
 mod context;
 mod documents;
 mod expiry;
@@ -78,11 +79,13 @@ pub enum Workload {
     Budgets,
     /// Permanent deletions of documents, and the erasure of stored replies.
     Erasure,
+    /// Kafka records that repeat their idempotency keys, or that only a reverted version accepted.
+    CommandRecords,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 20] = [
+    pub const ALL: [Workload; 21] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -103,6 +106,7 @@ impl Workload {
         Workload::WitnessWithTransactions,
         Workload::Budgets,
         Workload::Erasure,
+        Workload::CommandRecords,
     ];
 
     /// Returns whether the workload belongs to the combined suite, which has no other applications.
@@ -123,6 +127,7 @@ impl Workload {
             self,
             Workload::Kafka
                 | Workload::Budgets
+                | Workload::CommandRecords
                 | Workload::Indexes
                 | Workload::Expiry
                 | Workload::KafkaRecovery
@@ -141,6 +146,7 @@ impl Workload {
             self,
             Workload::Kafka
                 | Workload::Budgets
+                | Workload::CommandRecords
                 | Workload::Migration
                 | Workload::KafkaRecovery
                 | Workload::KafkaImport
@@ -171,6 +177,7 @@ impl Workload {
         match self {
             Workload::Kafka => "kafka",
             Workload::Budgets => "budgets",
+            Workload::CommandRecords => "command-records",
             Workload::Erasure => "erasure",
             Workload::Tokens => "tokens",
             Workload::Documents => "documents",
@@ -199,7 +206,7 @@ impl Workload {
             Workload::Kafka => Feature::Topics,
             Workload::Erasure => Feature::Erasure,
             Workload::Tokens => Feature::Access,
-            Workload::Documents | Workload::Indexes | Workload::Budgets => Feature::Config,
+            Workload::Documents | Workload::Indexes | Workload::Budgets | Workload::CommandRecords => Feature::Config,
             Workload::Timers => Feature::Timers,
             Workload::Expiry => Feature::HiddenExpiredRows,
             Workload::Migration => Feature::VerifiedMigrations,
@@ -219,6 +226,7 @@ impl Workload {
         match self {
             Workload::Kafka => kafka::run(context).await,
             Workload::Budgets => budgets::run(context).await,
+            Workload::CommandRecords => command_records::run(context).await,
             Workload::Erasure => documents::erasure::run(context).await,
             Workload::Tokens => tokens::run(context).await,
             Workload::Documents => documents::run(context).await,

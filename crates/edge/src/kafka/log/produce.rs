@@ -198,6 +198,19 @@ impl Connection {
         for permission in permissions.collect::<BTreeSet<_>>() {
             self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
         }
+        if !catalog.has(Feature::CommandRecords)
+            && records.iter().any(Record::has_idempotency_key)
+            && let Some(also) = self
+                .broker
+                .ignored_key_log
+                .happened(self.broker.environment.clock.now())
+        {
+            tracing::warn!(
+                application,
+                also_since_the_last_line = also,
+                "a Kafka record's idempotency key is ignored below level 5, so a repeat runs again: raise the level"
+            );
+        }
         // The request itself has already been counted.
         let quotas = &self.broker.authenticator.quotas;
         let permit = quotas.acquire(&self.client, records.len() - 1, 0, catalog).await;

@@ -236,3 +236,22 @@ fn retried_kafka_record_repeats_its_key() {
     assert_eq!(produce(&mut new, 1, &["put=a"]), second);
     assert_ne!(first, second);
 }
+
+#[test]
+fn keyed_record_outlasts_its_producer() {
+    for propagates in [false, true] {
+        let mut old = Run::calling_at(LEVEL_MAX, propagates);
+        let [first, second] = [1, 2].map(|producers| {
+            let mut run = old.promoted();
+            let ids = (0..producers).map(|_| run.operate(Operation::NewProducer).unwrap());
+            let sequenced = Sequenced {
+                producer: Vec::from_iter(ids)[producers - 1],
+                epoch: 0,
+                first: 0,
+            };
+            let operation = super::kafka_commands::commands(&["put#k=a"], Some(sequenced));
+            run.keys_of(CHARGE, |run| assert!(run.operate(operation).is_ok()))
+        });
+        assert_eq!(first == second, propagates);
+    }
+}

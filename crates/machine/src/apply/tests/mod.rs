@@ -26,6 +26,7 @@ mod indexes;
 mod internal;
 mod journal;
 mod kafka;
+mod kafka_commands;
 mod kafka_groups;
 mod kafka_migration;
 mod kafka_promotion;

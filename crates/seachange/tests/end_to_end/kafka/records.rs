@@ -218,3 +218,32 @@ async fn commands_and_versioned_events_work_over_kafka() {
     let replayed = line.ok(&["replay", "--from", &format!("http://{}", cluster.nodes()[0].http())]);
     assert!(replayed.contains("with 3 commands"), "{replayed}");
 }
+
+/// Opens an account twice with one idempotency key, and checks that both records get the first reply.
+pub async fn repeat_keyed_record(cluster: &LocalCluster) {
+    let record = Record {
+        key: Some("open".into()),
+        value: Some(r#"{"id":"keyed","owner":"A B","balance":9}"#.into()),
+        headers: vec![("seachange-idempotency-key".into(), Some("open-1".into()))],
+        ..Record::default()
+    };
+    let mut leader = Connection::to_leader(cluster).await;
+    let batch = batch::encode(&[(Offset(0), record)], None);
+    let first = leader.produce("ledger.commands.in", batch.clone()).await.base;
+    assert_eq!(leader.produce("ledger.commands.in", batch).await.base, first + 1);
+    let replies = values(leader.fetch(&fetch("ledger.commands.out", first)).await);
+    let replies = Vec::from_iter(replies.iter().rev().map(|reply| reply.split_once(' ').unwrap().1));
+    assert!(
+        replies[0].contains("applied") && replies[0] == replies[1],
+        "{replies:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keyed_record_runs_once() {
+    let (cluster, line, _) = start(1).await;
+    line.install("ledger-1");
+    repeat_keyed_record(&cluster).await;
+    let replayed = line.ok(&["replay", "--from", &format!("http://{}", cluster.nodes()[0].http())]);
+    assert!(replayed.contains("with 1 command"), "{replayed}");
+}

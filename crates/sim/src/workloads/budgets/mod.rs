@@ -21,7 +21,7 @@ tables = [{ name = "last" }]
 /// The payload is a JSON string of 12 digits: a flag, the batch's number and the command's. With the flag, the command
 /// traps, which is charged as a whole call's fuel but takes no time. Otherwise, it replaces the payload that its batch has
 /// stored, and replies with the previous one.
-const MODULE: &str = r#"(module
+pub(super) const MODULE: &str = r#"(module
     (import "app_1" "get" (func $get (param i32 i32 i32 i32 i32 i32) (result i64)))
     (import "app_1" "put" (func $put (param i32 i32 i32 i32 i32 i32)))
     (memory (export "memory") 1)
