@@ -19,6 +19,7 @@ def read_feed(
     path: Callable[[], str],
     may_end: Callable[[], bool],
     opened: Callable[[Response], None] = lambda _: None,
+    headers: dict[str, str] | None = None,
 ) -> Generator[list[Any], None, None]:
     """Yields the records that arrive together.
 
@@ -27,7 +28,8 @@ def read_feed(
     """
     deadline, rounds = cluster.deadline(), 0
     while True:
-        response = cluster.call(Request("GET", path(), Retry.ALWAYS, headers={"Accept": LINES}), _accept, deadline)
+        request = Request("GET", path(), Retry.ALWAYS, headers={"Accept": LINES} | (headers or {}))
+        response = cluster.call(request, _accept, deadline)
         try:
             opened(response)
             rest = b""

@@ -3,12 +3,14 @@
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, Literal, TypeVar
 
 from . import wire
 from .cluster import Cluster
 from .errors import Failed, OutcomeUnknown
 from .feed import read_feed
+from .layouts import VERSION_HEADER, LayoutCheck
 from .wire import Parameter, Request, Retry
 
 T = TypeVar("T")
@@ -46,7 +48,8 @@ class Table(Generic[T]):
     def __init__(self, cluster: Cluster, application: str, name: str, version: int | None = None) -> None:
         self._cluster = cluster
         self._segments = ("apps", application, "tables", name)
-        self._headers = {} if version is None else {"Seachange-App-Version": str(version)}
+        self._headers = {} if version is None else {VERSION_HEADER: str(version)}
+        self._new_layout_check = partial(LayoutCheck, cluster, application, name, version)
 
     def get(self, key: str | bytes, *, stale: bool = False) -> T | None:
         """Returns the document, or `None` if the row does not exist."""
@@ -102,10 +105,12 @@ class Table(Generic[T]):
     ) -> Generator[Change[T], None, None]:
         """Yields the current rows and then every change, or the records after `cursor`.
 
-        Without `cursor`, it enables the table's feed if necessary.
+        Without `cursor`, it enables the table's feed if necessary. If the table has a version, all documents have that
+        version's layout, or the watch fails with the reason `layout_unavailable`.
         """
         path = wire.path(*self._segments, "changes")
         is_complete = cursor is not None
+        layout = self._new_layout_check()
 
         def resume() -> str:
             return path + wire.query({"prefix": prefix, "cursor": cursor, "follow": follow})
@@ -115,9 +120,10 @@ class Table(Generic[T]):
 
         for attempt in range(ENABLE_ATTEMPTS_MAX + 1):
             try:
-                with closing(read_feed(self._cluster, resume, may_end)) as batches:
+                with closing(read_feed(self._cluster, resume, may_end, layout.opened, self._headers)) as batches:
                     for records in batches:
                         for change in map(_change, records):
+                            layout.check(change.shape)
                             cursor = change.cursor
                             is_complete = is_complete or change.kind == "complete"
                             yield change

@@ -5,7 +5,8 @@ export interface Feed {
     path(): string;
     /** Returns whether the end of a response is the end of the feed. */
     mayEnd(): boolean;
-    opened?(exchange: Exchange): void;
+    opened?(exchange: Exchange): void | Promise<void>;
+    headers?: Record<string, string>;
     signal?: AbortSignal;
 }
 /** Yields the records that arrive together. */

@@ -9,12 +9,12 @@ const LINES = "application/x-ndjson";
 export async function* readFeed(cluster, feed) {
     let deadline = cluster.deadline();
     for (let rounds = 0;; rounds++) {
-        const headers = { accept: LINES };
+        const headers = { ...feed.headers, accept: LINES };
         const request = { method: "GET", path: feed.path(), retry: "always", headers, signal: feed.signal };
         const exchange = await cluster.call(request, accept, deadline);
         let reason = `${exchange.address}: the response ended early`;
         try {
-            feed.opened?.(exchange);
+            await feed.opened?.(exchange);
             const decoder = new TextDecoder();
             let rest = "";
             for (let chunk; (chunk = await exchange.chunk(SILENCE_MS_MAX));) {

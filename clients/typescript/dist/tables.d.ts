@@ -63,7 +63,8 @@ export declare class Table<T = unknown> {
     scanIndex(index: string, options?: IndexScanOptions): AsyncGenerator<Row<T>, void>;
     /**
      * Yields the current rows and then every change, or the records after `cursor`. Without `cursor`, it enables the
-     * table's feed if necessary.
+     * table's feed if necessary. If the table has a version, all documents have that version's layout, or the watch fails
+     * with the reason `layout_unavailable`.
      */
     watch({ prefix, cursor, follow, signal }?: WatchOptions): AsyncGenerator<Change<T>, void>;
 }

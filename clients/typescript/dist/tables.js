@@ -1,15 +1,18 @@
 import { Failed, OutcomeUnknown, unless } from "./errors.js";
 import { readFeed } from "./feed.js";
+import { LayoutCheck, VERSION_HEADER } from "./layouts.js";
 import * as wire from "./wire.js";
 const ENABLE_ATTEMPTS_MAX = 3;
 export class Table {
     #cluster;
     #segments;
     #headers;
+    #newLayoutCheck;
     constructor(cluster, application, name, version) {
         this.#cluster = cluster;
         this.#segments = ["apps", application, "tables", name];
-        this.#headers = version === undefined ? {} : { "Seachange-App-Version": `${version}` };
+        this.#headers = version === undefined ? {} : { [VERSION_HEADER]: `${version}` };
+        this.#newLayoutCheck = () => new LayoutCheck(cluster, application, name, version);
     }
     /** Returns the document, or `undefined` if the row does not exist. */
     async get(key, options = {}) {
@@ -35,20 +38,25 @@ export class Table {
     }
     /**
      * Yields the current rows and then every change, or the records after `cursor`. Without `cursor`, it enables the
-     * table's feed if necessary.
+     * table's feed if necessary. If the table has a version, all documents have that version's layout, or the watch fails
+     * with the reason `layout_unavailable`.
      */
     async *watch({ prefix, cursor, follow = true, signal } = {}) {
         const path = wire.path(...this.#segments, "changes");
         let isComplete = cursor !== undefined;
+        const layout = this.#newLayoutCheck();
         const feed = {
             path: () => path + wire.query({ prefix, cursor, follow }),
             mayEnd: () => isComplete && !follow,
+            opened: (exchange) => layout.opened(exchange),
+            headers: this.#headers,
             signal,
         };
         for (let attempt = 0;; attempt++) {
             try {
                 for await (const records of readFeed(this.#cluster, feed)) {
                     for (const record of records) {
+                        layout.check(record.shape);
                         cursor = record.cursor;
                         isComplete ||= record.complete === true;
                         yield changeOf(record);

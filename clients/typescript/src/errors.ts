@@ -6,6 +6,8 @@ export interface Problem {
   code?: string;
   status?: number;
   detail?: string;
+  /** Distinguishes errors that have the same code, as `layout_unavailable` does. */
+  reason?: string;
   /** The log entry in which the command failed. */
   index?: number;
   /** The oldest retained offset of a stream, if an earlier one was requested. */

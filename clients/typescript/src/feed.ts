@@ -13,7 +13,8 @@ export interface Feed {
   path(): string;
   /** Returns whether the end of a response is the end of the feed. */
   mayEnd(): boolean;
-  opened?(exchange: Exchange): void;
+  opened?(exchange: Exchange): void | Promise<void>;
+  headers?: Record<string, string>;
   signal?: AbortSignal;
 }
 
@@ -21,12 +22,12 @@ export interface Feed {
 export async function* readFeed<T>(cluster: Cluster, feed: Feed): AsyncGenerator<T[], void> {
   let deadline = cluster.deadline();
   for (let rounds = 0; ; rounds++) {
-    const headers = { accept: LINES };
+    const headers = { ...feed.headers, accept: LINES };
     const request: Request = { method: "GET", path: feed.path(), retry: "always", headers, signal: feed.signal };
     const exchange = await cluster.call(request, accept, deadline);
     let reason = `${exchange.address}: the response ended early`;
     try {
-      feed.opened?.(exchange);
+      await feed.opened?.(exchange);
       const decoder = new TextDecoder();
       let rest = "";
       for (let chunk; (chunk = await exchange.chunk(SILENCE_MS_MAX));) {

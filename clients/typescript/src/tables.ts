@@ -1,7 +1,8 @@
 // Reads, scans and watches of an application's table.
 import type { Cluster } from "./cluster.js";
 import { Failed, OutcomeUnknown, unless } from "./errors.js";
-import { readFeed } from "./feed.js";
+import { type Feed, readFeed } from "./feed.js";
+import { LayoutCheck, VERSION_HEADER } from "./layouts.js";
 import * as wire from "./wire.js";
 import type { Key, ReadOptions } from "./wire.js";
 
@@ -65,11 +66,13 @@ export class Table<T = unknown> {
   readonly #cluster: Cluster;
   readonly #segments: string[];
   readonly #headers: Record<string, string>;
+  readonly #newLayoutCheck: () => LayoutCheck;
 
   constructor(cluster: Cluster, application: string, name: string, version?: number) {
     this.#cluster = cluster;
     this.#segments = ["apps", application, "tables", name];
-    this.#headers = version === undefined ? {} : { "Seachange-App-Version": `${version}` };
+    this.#headers = version === undefined ? {} : { [VERSION_HEADER]: `${version}` };
+    this.#newLayoutCheck = () => new LayoutCheck(cluster, application, name, version);
   }
 
   /** Returns the document, or `undefined` if the row does not exist. */
@@ -99,20 +102,25 @@ export class Table<T = unknown> {
 
   /**
    * Yields the current rows and then every change, or the records after `cursor`. Without `cursor`, it enables the
-   * table's feed if necessary.
+   * table's feed if necessary. If the table has a version, all documents have that version's layout, or the watch fails
+   * with the reason `layout_unavailable`.
    */
   async *watch({ prefix, cursor, follow = true, signal }: WatchOptions = {}): AsyncGenerator<Change<T>, void> {
     const path = wire.path(...this.#segments, "changes");
     let isComplete = cursor !== undefined;
-    const feed = {
+    const layout = this.#newLayoutCheck();
+    const feed: Feed = {
       path: () => path + wire.query({ prefix, cursor, follow }),
       mayEnd: () => isComplete && !follow,
+      opened: (exchange) => layout.opened(exchange),
+      headers: this.#headers,
       signal,
     };
     for (let attempt = 0; ; attempt++) {
       try {
         for await (const records of readFeed<ChangeRecord>(this.#cluster, feed)) {
           for (const record of records) {
+            layout.check(record.shape);
             cursor = record.cursor;
             isComplete ||= record.complete === true;
             yield changeOf<T>(record);

@@ -4,6 +4,7 @@
 use environment::timeout;
 use serde::de::DeserializeOwned;
 
+use crate::feed_layout::{Layout, VERSION_HEADER};
 use crate::http::{Batches, Http, HttpRequest, Lines, escape, query_string};
 use crate::wire::{
     ChangeRecord, Code, Consistency, EventRecord, RECORD_BATCH_MEDIA_TYPE, RecordBatch, RowChange,
@@ -282,15 +283,30 @@ pub struct RowChanges {
     http: Http,
     path: String,
     parameters: RowChangesParameters,
+    layout: Option<Layout>,
+    /// The shape that documents must have, if the node of the open response does not convert them.
+    checked_shape: Option<u16>,
     lines: Option<Lines>,
 }
 
 impl RowChanges {
-    pub(crate) fn new(http: Http, application: &str, table: &str, parameters: RowChangesParameters) -> Self {
+    pub(crate) fn new(
+        http: Http,
+        application: &str,
+        table: &str,
+        version: Option<u32>,
+        parameters: RowChangesParameters,
+    ) -> Self {
         RowChanges {
             http,
             path: format!("/v1/apps/{}/tables/{}/changes", escape(application), escape(table)),
             parameters,
+            layout: version.map(|version| Layout {
+                application: application.to_owned(),
+                table: table.to_owned(),
+                version,
+            }),
+            checked_shape: None,
             lines: None,
         }
     }
@@ -299,24 +315,56 @@ impl RowChanges {
     ///
     /// # Errors
     /// See [`Http::send`]. The code `changes_gone` means that changes were missed, so the caller must start again with
-    /// the rows.
+    /// the rows. After [`Admin::for_version`](crate::Admin::for_version), the code is `unknown_table` if that version's
+    /// layout is not available.
     pub async fn next(&mut self) -> Result<Option<RowChange>, Error> {
         loop {
-            let query = query_string(&[
-                ("from", self.parameters.from.map(|from| from.to_string())),
-                ("cursor", self.parameters.cursor.clone()),
-                ("prefix", self.parameters.prefix.clone()),
-                ("follow", self.parameters.follow.then(|| "true".to_owned())),
-            ]);
-            let request = HttpRequest::get(format!("{}{query}", self.path));
-            match next_record::<RowChange>(&self.http, &mut self.lines, &request).await? {
+            if self.lines.is_none() {
+                self.open().await?;
+            }
+            match next_of::<RowChange>(&self.http, &mut self.lines).await? {
                 Record::Some(record) => {
+                    self.check_shape(&record)?;
                     self.parameters.cursor = Some(record.cursor.clone());
                     return Ok(Some(record));
                 }
                 Record::End if !self.parameters.follow => return Ok(None),
                 Record::End | Record::Broken => {}
             }
+        }
+    }
+
+    async fn open(&mut self) -> Result<(), Error> {
+        let query = query_string(&[
+            ("from", self.parameters.from.map(|from| from.to_string())),
+            ("cursor", self.parameters.cursor.clone()),
+            ("prefix", self.parameters.prefix.clone()),
+            ("follow", self.parameters.follow.then(|| "true".to_owned())),
+        ]);
+        let mut request = HttpRequest::get(format!("{}{query}", self.path));
+        if let Some(layout) = &self.layout {
+            request = request.header(VERSION_HEADER, layout.version.to_string());
+        }
+        let (address, response) = self.http.send_for_body(&request).await?;
+        self.checked_shape = match &self.layout {
+            Some(layout) if !response.headers().contains_key(VERSION_HEADER) => {
+                Box::pin(layout.expected_shape(&self.http)).await?
+            }
+            Some(_) | None => None,
+        };
+        self.lines = Some(Lines::new(address, response.into_body()));
+        Ok(())
+    }
+
+    fn check_shape(&mut self, record: &RowChange) -> Result<(), Error> {
+        let document = record.row.as_ref().and_then(|row| row.document.as_ref());
+        match (&self.layout, self.checked_shape, document) {
+            (Some(layout), Some(expected), Some((shape, _))) if *shape != expected => {
+                // The next call must not continue after this record.
+                self.lines = None;
+                Err(layout.unavailable())
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -21,6 +21,7 @@ mod counters;
 mod deprecated;
 mod driver;
 mod error;
+mod feed_layout;
 mod feeds;
 #[doc(hidden)]
 pub mod health;

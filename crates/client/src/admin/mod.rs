@@ -555,7 +555,8 @@ impl Admin {
     /// [`RowChanges::next`].
     #[must_use]
     pub fn row_changes(&self, application: &str, table: &str, parameters: RowChangesParameters) -> RowChanges {
-        RowChanges::new(self.http.clone(), application, table, parameters)
+        let version = self.versions.get(application).copied();
+        RowChanges::new(self.http.clone(), application, table, version, parameters)
     }
 
     /// Enables or disables a table's feed, which [`Admin::row_changes`] requires.

@@ -4,14 +4,15 @@ use bytes::Bytes;
 
 use super::Admin;
 use crate::Error;
+use crate::feed_layout::VERSION_HEADER;
 #[cfg(doc)]
 use crate::http::Http;
 use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{Blob, Consistency, IndexRowsParameters, RowAnswer, Rows, RowsParameters};
 
 impl Admin {
-    /// Returns a client that reads an application's rows, indexes and blobs in the layout of `version`. Nodes up to 0.3.0
-    /// ignore the version.
+    /// Returns a client that reads an application's rows, indexes, blobs and feeds in the layout of `version`. Nodes up to
+    /// 0.3.0 ignore the version. With nodes up to 0.4.0, a feed fails where it would need a conversion.
     #[must_use]
     pub fn for_version(&self, application: &str, version: u32) -> Admin {
         let mut admin = self.clone();
@@ -21,7 +22,7 @@ impl Admin {
 
     pub(super) fn read_request(&self, application: &str, path: String) -> HttpRequest {
         match self.versions.get(application) {
-            Some(version) => HttpRequest::get(path).header("seachange-app-version", version.to_string()),
+            Some(version) => HttpRequest::get(path).header(VERSION_HEADER, version.to_string()),
             None => HttpRequest::get(path),
         }
     }

@@ -86,7 +86,11 @@ async fn run_locally(
     let (outcome, bytes) = match result.value {
         ReadValue::Reply(bytes) => (QueryOutcome::Answered, bytes),
         ReadValue::Refused(bytes) => (QueryOutcome::Refused, bytes),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Remainders(_) => {
+        ReadValue::Document(_)
+        | ReadValue::Pairs { .. }
+        | ReadValue::Usage(_)
+        | ReadValue::Feed { .. }
+        | ReadValue::Remainders(_) => {
             return Err(codes::wrong_value());
         }
     };

@@ -64,6 +64,7 @@ async fn read(api: &Api, application: &str, consistency: Consistency) -> Result<
         | ReadValue::Pairs { .. }
         | ReadValue::Reply(_)
         | ReadValue::Refused(_)
+        | ReadValue::Feed { .. }
         | ReadValue::Remainders(_) => Err(codes::wrong_value()),
     }
 }

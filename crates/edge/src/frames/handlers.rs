@@ -259,6 +259,7 @@ impl Frames {
                 })),
                 ReadValue::Pairs { .. }
                 | ReadValue::Usage(_)
+                | ReadValue::Feed { .. }
                 | ReadValue::Remainders(_)
                 | ReadValue::Reply(_)
                 | ReadValue::Refused(_) => Err(codes::wrong_value()),

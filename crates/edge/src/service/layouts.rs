@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use environment::Environment;
-use machine::{Catalog, Cluster, Consistency, ExpectedLayout, Read, ReadResponse, Requester, Version};
+use machine::{Catalog, Cluster, Consistency, EXPIRY, ExpectedLayout, Read, ReadResponse, Requester, Version};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -65,9 +65,18 @@ impl ClientVersion {
         }
     }
 
-    /// Performs a get or a scan in the client's layout.
+    pub fn version(&self) -> Option<Version> {
+        self.0.as_ref().map(|(version, _)| *version)
+    }
+
+    /// Performs a read of a table in the client's layout.
     pub async fn read(&self, api: &Api, read: Read, consistency: Consistency) -> Result<ReadResponse, ApiError> {
-        let (Some(_), Read::Get { application, table, .. } | Read::Scan { application, table, .. }) = (&self.0, &read)
+        let (
+            Some(_),
+            Read::Get { application, table, .. }
+            | Read::Scan { application, table, .. }
+            | Read::Feed { application, table, .. },
+        ) = (&self.0, &read)
         else {
             return api.read(read, consistency).await;
         };
@@ -118,7 +127,7 @@ impl ClientVersion {
                 principal: principal.name().to_owned(),
                 host,
                 version: version.0,
-                table: table.to_owned(),
+                table: table.strip_prefix(EXPIRY).unwrap_or(table).to_owned(),
             };
             readers.record(&catalog, application, reader, environment.clock.wall_ms());
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod conversion;
 pub(crate) mod feed_cursor;
+mod feed_reader;
 pub(crate) mod filter;
 pub(crate) mod indexes;
 pub(crate) mod members;

@@ -119,8 +119,21 @@ pub(crate) async fn scan_positions(
 
 /// Returns the expiry time of a row that this node has just read.
 pub(crate) async fn expires_at(api: &Api, application: &str, table: &str, key: Bytes) -> Result<Option<u64>, ApiError> {
+    expires_at_for(api, &ClientVersion::default(), application, table, key).await
+}
+
+/// Like [`expires_at`], in the layout of the client's version.
+pub(crate) async fn expires_at_for(
+    api: &Api,
+    client: &ClientVersion,
+    application: &str,
+    table: &str,
+    key: Bytes,
+) -> Result<Option<u64>, ApiError> {
     let table = format!("{EXPIRY}{table}");
-    let (_, at_ms) = api.get(application, &table, key, Consistency::Stale).await?;
+    let (_, at_ms) = api
+        .get_for(client, application, &table, key, Consistency::Stale)
+        .await?;
     Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
 }
 

@@ -6,21 +6,21 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{ChangedBy, Code, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
-use machine::limits::SCAN_ROWS_MAX;
-use machine::{
-    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, Index, Offset, ReadError, SwitchFeed, TimeMs, feed_of,
-};
+use machine::{Body, ChangePage, ChangesFrom, Consistency, Index, Offset, ReadError, SwitchFeed, feed_of};
 
 use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
+use super::feed_reader::FeedReader;
 use crate::codes::ApiError;
-use crate::http::cursor::Range;
 use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed::{Feed, FeedError, FeedFormat, Woken};
-use crate::limits::EVENT_PAGE_BYTES;
-use crate::service::{Api, Scan, Written};
+use crate::service::layouts::{ClientVersion, VERSION_HEADER};
+use crate::service::{Api, Written};
 use crate::streams::events::{self, Span};
 use crate::tables;
+
+/// The number of pages that a versioned feed reads for its first record before the response starts.
+const FIRST_PAGES_MAX: usize = 64;
 
 problems!(FollowProblems: READ, &[
     Code::UnknownTable,
@@ -38,14 +38,15 @@ impl Parameters for RowChangesParameters {
 /// Follow a table
 ///
 /// Returns the table's rows, followed by every change in log order, as newline-delimited JSON or server-sent events. A
-/// record with `complete` indicates that all rows have been sent as of that entry. A row has the shape that the active
-/// version reads, and a change has the shape in which it was written; `shape` gives the number. Each record has a
-/// `cursor`, from which any node can resume; browsers send it back automatically. The table's feed must first be
-/// enabled with `PUT`.
+/// record with `complete` indicates that all rows have been sent as of that entry. If the request names an application
+/// version, all documents have that version's layout, and the response repeats the header. Otherwise, a row has the shape
+/// that the active version reads, and a change has the shape in which it was written; `shape` gives the number. Each
+/// record has a `cursor`, from which any node can resume; browsers send it back automatically. The table's feed must
+/// first be enabled with `PUT`.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/changes", tag = "reads", operation_id = "follow_table",
     params(
-        RowChangesParameters,
+        RowChangesParameters, ClientVersion,
         ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that the client received."),
     ),
     responses(
@@ -58,35 +59,15 @@ impl Parameters for RowChangesParameters {
 )]
 pub(crate) async fn follow(
     api: Api,
+    client: ClientVersion,
     UrlPath((application, table)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<RowChangesParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let form = FeedFormat::of(&headers);
-    let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
-    let cursor = last.or(parameters.cursor.as_deref());
-    let cursor = cursor.filter(|cursor| !cursor.is_empty());
     // Catch up, so that this node's state is at least as recent as that of the node that issued the cursor.
     let applied = api.read_barrier(Consistency::Linearizable).await?;
-    let position = match (cursor, parameters.from) {
-        (Some(cursor), _) => {
-            let cursor = cursor.parse::<FeedCursor>();
-            let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
-            if cursor.is_foreign(api.cluster.catalog().history()) {
-                return Err(ReadError::ChangesTrimmed { table }.into());
-            }
-            cursor.position
-        }
-        (None, Some(from)) if from > applied.0 + 1 => {
-            let message = format!(
-                "entry {from} does not exist yet: the last entry is {applied}; omit `from` to start with the \
-                     current rows"
-            );
-            return Err(ApiError::malformed(message));
-        }
-        (None, Some(from)) => FeedPosition::Entry(Index(from)),
-        (None, None) => FeedPosition::Begin,
-    };
+    let position = start_position(&api, &table, &parameters, &headers, applied)?;
     tables::service::plain(&table)?;
     let span = Span {
         stream: feed_of(&application, &table),
@@ -94,13 +75,18 @@ pub(crate) async fn follow(
         left: u64::MAX,
         end: None,
         version: None,
-        api,
+        api: api.clone(),
     };
+    let version = client.version();
     let mut followed = TableFeed {
         span,
-        application,
-        table,
-        prefix: parameters.prefix.unwrap_or_default().into(),
+        reader: FeedReader::new(
+            api,
+            client,
+            application,
+            table,
+            parameters.prefix.unwrap_or_default().into(),
+        ),
         follow: parameters.follow,
         form,
         position,
@@ -108,13 +94,55 @@ pub(crate) async fn follow(
         is_cursor_sent: true,
         ready: Vec::new(),
     };
-    // Read the first page before starting the response, so that a failure produces an error instead of an empty body.
-    followed.read_next().await?;
+    // Read before starting the response, so that a failure produces an error instead of an empty body. A client that
+    // resumes at a document that cannot be converted may first need pages without any records.
+    for _ in 0..version.map_or(1, |_| FIRST_PAGES_MAX) {
+        let before = followed.position.clone();
+        followed.read_next().await?;
+        if !followed.ready.is_empty() || followed.position == before || followed.is_finished() {
+            break;
+        }
+    }
     followed.check_position().await?;
     if form.is_reconnect(&headers) && followed.ready.is_empty() && followed.is_finished() {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Ok(form.response(followed))
+    let mut response = form.response(followed);
+    // Releases up to 0.4.0 ignore the version. The missing header tells a client to check the layout itself.
+    if let Some(version) = version {
+        response.headers_mut().insert(VERSION_HEADER, version.0.into());
+    }
+    Ok(response)
+}
+
+/// Returns the position at which a request starts.
+fn start_position(
+    api: &Api,
+    table: &str,
+    parameters: &RowChangesParameters,
+    headers: &HeaderMap,
+    applied: Index,
+) -> Result<FeedPosition, ApiError> {
+    let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
+    let cursor = last.or(parameters.cursor.as_deref());
+    match (cursor.filter(|cursor| !cursor.is_empty()), parameters.from) {
+        (Some(cursor), _) => {
+            let cursor = cursor.parse::<FeedCursor>();
+            let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
+            if cursor.is_foreign(api.cluster.catalog().history()) {
+                return Err(ReadError::ChangesTrimmed {
+                    table: table.to_owned(),
+                }
+                .into());
+            }
+            Ok(cursor.position)
+        }
+        (None, Some(from)) if from > applied.0 + 1 => Err(ApiError::malformed(format!(
+            "entry {from} does not exist yet: the last entry is {applied}; omit `from` to start with the current rows"
+        ))),
+        (None, Some(from)) => Ok(FeedPosition::Entry(Index(from))),
+        (None, None) => Ok(FeedPosition::Begin),
+    }
 }
 
 /// Enable a table's feed
@@ -163,9 +191,7 @@ async fn switch(
 /// The state of one reader of a table's feed.
 struct TableFeed {
     span: Span,
-    application: String,
-    table: String,
-    prefix: Bytes,
+    reader: FeedReader,
     follow: bool,
     form: FeedFormat,
     position: FeedPosition,
@@ -190,7 +216,21 @@ impl Feed for TableFeed {
                 return Ok(None);
             }
             let before = self.position.clone();
-            self.read_next().await?;
+            let has_unsent_cursor = !self.is_cursor_sent
+                && matches!(
+                    &before,
+                    FeedPosition::Feed {
+                        at: FeedPhase::Changes { complete: None, .. },
+                        ..
+                    }
+                );
+            if let Err(error) = self.read_next().await {
+                // The client sees the error only if it resumes here, and not before the changes that were filtered out.
+                if has_unsent_cursor && self.position == before {
+                    return Ok(Some(self.heartbeat()?));
+                }
+                return Err(error.into());
+            }
             let is_quiet = self.ready.is_empty() && self.position == before;
             let woken = if is_quiet {
                 self.span.wait().await
@@ -218,18 +258,18 @@ impl TableFeed {
         match self.position.clone() {
             FeedPosition::Begin => {
                 // Rows that change during the scan are sent again later, with the changes since this point.
-                let now = self.changes(ChangesFrom::End, None).await?;
+                let now = self.reader.changes(ChangesFrom::End, None).await?;
                 self.rows(now.since, now.end, Bytes::new()).await
             }
             FeedPosition::Entry(index) => {
-                let page = self.changes(ChangesFrom::Entry(index), None).await?;
+                let page = self.reader.changes(ChangesFrom::Entry(index), None).await?;
                 self.put_changes(page, None).await
             }
             FeedPosition::Feed { since, at } => match at {
                 FeedPhase::Rows { next, after, .. } => self.rows(since, next, after).await,
                 FeedPhase::Changes { next, complete } => {
                     self.span.next = next;
-                    let page = self.changes(ChangesFrom::Offset(next), Some(since)).await?;
+                    let page = self.reader.changes(ChangesFrom::Offset(next), Some(since)).await?;
                     self.put_changes(page, complete).await
                 }
             },
@@ -256,7 +296,7 @@ impl TableFeed {
         };
         match events::ends_before(&self.span.api, &self.span.stream, next).await {
             Some(_) => Err(ReadError::ChangesTrimmed {
-                table: self.table.clone(),
+                table: self.reader.table.clone(),
             }
             .into()),
             None => Ok(()),
@@ -273,42 +313,18 @@ impl TableFeed {
         Ok(std::mem::take(&mut self.ready).into())
     }
 
-    async fn changes(&self, from: ChangesFrom, since: Option<Index>) -> Result<ChangePage, ApiError> {
-        let wanted = ChangesRequest {
-            application: self.application.clone(),
-            table: self.table.clone(),
-            from,
-            since,
-            bytes_max: EVENT_PAGE_BYTES,
-        };
-        Ok(self.span.api.cluster.changes(wanted).await?)
-    }
-
     /// Reads a page of rows into `ready`.
     async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), ApiError> {
-        let mut range = Range::with_prefix(self.prefix.clone());
-        if !after.is_empty() {
-            range.start = Range::after(&after).start;
-        }
-        // The active version, and therefore the shape, can change during the read.
-        let (shape, page) = loop {
-            let before = self.shape();
-            let scan = Scan::new(&self.application, &self.table, range.clone(), SCAN_ROWS_MAX);
-            let page = self.span.api.scan(scan, Consistency::Linearizable).await?;
-            self.span.api.wait_for_applied(page.index).await;
-            if self.shape() == before {
-                break (before, page);
-            }
-        };
+        let (shape, page) = self.reader.rows(&after).await?;
         let last = page.index;
         for (key, document) in page.pairs {
             let after = key.clone();
             let at = FeedPhase::Rows { next, last, after };
             self.position = FeedPosition::Feed { since, at };
             let row = FollowedRow {
-                expires_at_ms: self.expires_at(&key).await?,
+                expires_at_ms: self.reader.expires_at(&key).await?,
                 key,
-                document: Some((shape, document)),
+                document: Some((shape.0, document)),
             };
             self.put(last, None, Some(row))?;
         }
@@ -318,42 +334,6 @@ impl TableFeed {
             self.position = FeedPosition::Feed { since, at };
         }
         Ok(())
-    }
-
-    /// Returns the time at which a row expires, if it has one.
-    async fn expires_at(&self, key: &Bytes) -> Result<Option<u64>, ApiError> {
-        let catalog = self.span.api.cluster.catalog();
-        let tables = catalog.applications.get(&self.application).map(|known| &known.tables);
-        let table = tables.and_then(|tables| tables.get(&self.table));
-        if !table.is_some_and(|table| catalog.expiring.contains(table)) {
-            return Ok(None);
-        }
-        tables::service::expires_at(&self.span.api, &self.application, &self.table, key.clone()).await
-    }
-
-    /// Returns the expiry time for a change record: the row's current one, or else, if the row has expired or was
-    /// deleted, the one that was recorded with the change.
-    ///
-    /// A recorded time that was cleared since must not be reported. A migration at level 2 cannot clear a table's first
-    /// expiry times in the batch that sets them, and would delete those rows.
-    async fn changed_expiry(&self, key: &Bytes, recorded: Option<TimeMs>) -> Result<Option<u64>, ApiError> {
-        let current = self.expires_at(key).await?;
-        let (None, Some(recorded)) = (current, recorded) else {
-            return Ok(current);
-        };
-        let api = &self.span.api;
-        let (_, row) = api
-            .get(&self.application, &self.table, key.clone(), Consistency::Stale)
-            .await?;
-        Ok(row.is_none().then_some(recorded.0))
-    }
-
-    /// Returns the shape in which the active version reads documents.
-    fn shape(&self) -> u16 {
-        let catalog = self.span.api.cluster.catalog();
-        let version = catalog.active_version(&self.application);
-        let spec = version.and_then(|version| version.manifest.table(&self.table));
-        spec.map_or(1, |spec| spec.shape.0)
     }
 
     /// Encodes a page of changes. If `complete` is set, inserts the completion record after the changes up to that
@@ -381,14 +361,18 @@ impl TableFeed {
             seek(self, Offset(change.offset.0 + 1), complete);
             self.seen = change.index;
             self.is_cursor_sent = false;
-            if change.key.starts_with(&self.prefix) {
+            if change.key.starts_with(&self.reader.prefix) {
                 let by = ChangedBy {
                     place: change.position,
                     command: change.command,
                     time_ms: change.time.0,
                 };
                 let expires_at_ms = match change.document {
-                    Some(_) => self.changed_expiry(&change.key, change.expires_at.flatten()).await?,
+                    Some(_) => {
+                        self.reader
+                            .changed_expiry(&change.key, change.expires_at.flatten())
+                            .await?
+                    }
                     None => None,
                 };
                 let row = FollowedRow {

@@ -359,7 +359,9 @@ impl Fake {
         }
         let (application, table) = match &read {
             Read::Get { application, table, .. } | Read::Scan { application, table, .. } => (application, Some(table)),
-            Read::RequestKey { .. } | Read::InLayout { .. } => unimplemented!("the fake has one layout and no keys"),
+            Read::RequestKey { .. } | Read::InLayout { .. } | Read::Feed { .. } => {
+                unimplemented!("the fake has one layout and no keys")
+            }
             Read::Usage { application }
             | Read::Remainders { application, .. }
             | Read::FailedImports { application, .. }
@@ -399,7 +401,7 @@ impl Fake {
                 pairs.truncate(limit);
                 ReadValue::Pairs { pairs, more }
             }
-            Read::RequestKey { .. } | Read::InLayout { .. } => unreachable!(),
+            Read::RequestKey { .. } | Read::InLayout { .. } | Read::Feed { .. } => unreachable!(),
             Read::FailedImports { .. } => ReadValue::Pairs {
                 pairs: Vec::new(),
                 more: false,

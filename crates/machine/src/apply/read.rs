@@ -4,6 +4,7 @@ use crate::command::context::{CommandContext, Entropy};
 use crate::command::run::trap_failure;
 use crate::command::tables::Tables;
 use crate::command::write_path::WritePath;
+use crate::tables::feeds;
 use crate::{
     Applications, Call, CallError, CallOutcome, Context, EXPIRY, Machine, Misuse, Read, ReadError, ReadValue,
     StateRead, TIMERS, TimeMs, limits,
@@ -46,6 +47,7 @@ impl Machine {
         }
         let (Read::Get { application, .. }
         | Read::Scan { application, .. }
+        | Read::Feed { application, .. }
         | Read::Usage { application }
         | Read::Remainders { application, .. }
         | Read::FailedImports { application, .. }
@@ -62,14 +64,12 @@ impl Machine {
             let failed = self.failed_imports(&tables, (table, rows), state, converter);
             return (failed.map_err(|stop| read_misuse(Misuse::Stop(stop))), false);
         }
-        let tables = match (layout, read) {
-            (Some(layout), Read::Get { table, .. } | Read::Scan { table, .. }) => {
-                match self.catalog.tables_in_layout(tables, table, layout, state) {
-                    Ok(tables) => tables,
-                    Err(error) => return (Err(error), false),
-                }
-            }
-            _ => tables,
+        let tables = match layout {
+            Some(layout) => match self.catalog.tables_for_read(tables, read, layout, state) {
+                Ok(tables) => tables,
+                Err(error) => return (Err(error), false),
+            },
+            None => tables,
         };
         if let Some(timers) = self.list_timers(read, state) {
             return (timers.map_err(|error| read_misuse(error.into())), false);
@@ -103,6 +103,7 @@ impl Machine {
             Read::RequestKey { .. } => copy.request_keys.clone_from(&self.request_keys),
             Read::Get { .. }
             | Read::Scan { .. }
+            | Read::Feed { .. }
             | Read::Remainders { .. }
             | Read::FailedImports { .. }
             | Read::Query { .. }
@@ -181,6 +182,16 @@ impl Machine {
                 let page = path.scan_page(table, start, end.as_deref(), limit, *reverse);
                 let (pairs, more) = page.map_err(read_misuse)?;
                 Ok(ReadValue::Pairs { pairs, more })
+            }
+            Read::Feed {
+                table, since, written, ..
+            } => {
+                require(tables, application, table)?;
+                self.catalog.require_feed(application, table, *since)?;
+                feeds::convert(path, table, written).map_err(|error| match error {
+                    feeds::Unconverted::Current(misuse) => read_misuse(misuse),
+                    feeds::Unconverted::Replaced => ReadError::ChangesTrimmed { table: table.clone() },
+                })
             }
             Read::InLayout { .. } | Read::RequestKey { .. } | Read::FailedImports { .. } => {
                 self.read_without_application(read, state)

@@ -6,8 +6,8 @@ use crate::command::tables::Tables;
 use crate::tables::model::schema::{Compatibility, compare};
 use crate::tables::{moves, steps};
 use crate::{
-    Action, ArchivedVersion, Catalog, Contract, ExpectedLayout, Manifest, ReadError, Right, StateRead, TableIndex,
-    Upgrade, Version,
+    Action, ArchivedVersion, Catalog, Contract, EXPIRY, ExpectedLayout, Manifest, Read, ReadError, Right, StateRead,
+    TableIndex, Upgrade, Version,
 };
 
 /// A table, and optionally one of its indexes, as a version declares it.
@@ -111,9 +111,46 @@ fn load_archived(state: &dyn StateRead, name: &str, version: Version) -> Result<
 }
 
 impl Catalog {
+    /// Returns the tables that serve a read in the expected layout. This decides the layout of every row, expiry time, scan,
+    /// index scan and feed.
+    pub(crate) fn tables_for_read<'c>(
+        &'c self,
+        active: Tables<'c>,
+        read: &Read,
+        expected: &ExpectedLayout,
+        state: &dyn StateRead,
+    ) -> Result<Tables<'c>, ReadError> {
+        match read {
+            Read::Get { table, .. } => {
+                self.tables_in_layout(active, table.strip_prefix(EXPIRY).unwrap_or(table), expected, state)
+            }
+            Read::Scan { table, .. } => self.tables_in_layout(active, table, expected, state),
+            Read::Feed { application, table, .. } => {
+                let version = active.version.manifest.version;
+                let tables = self.tables_in_layout(active, table, expected, state)?;
+                // After a move or a step, the old table still has its rows, but its name's feed records the new table.
+                if tables.version.manifest.version == version || self.can_follow(application, table, tables.id(table)) {
+                    return Ok(tables);
+                }
+                Err(ReadError::LayoutUnavailable {
+                    name: table.clone(),
+                    version: expected.version,
+                    active: version,
+                })
+            }
+            Read::InLayout { .. }
+            | Read::RequestKey { .. }
+            | Read::Usage { .. }
+            | Read::Remainders { .. }
+            | Read::FailedImports { .. }
+            | Read::Query { .. }
+            | Read::QueryWithRetainedTable { .. } => Ok(active),
+        }
+    }
+
     /// Returns the tables that serve `name` in the expected layout. The active version serves the clients of a version that
     /// this cluster has never stored, and a table that the client's version does not declare.
-    pub(crate) fn tables_in_layout<'c>(
+    fn tables_in_layout<'c>(
         &'c self,
         active: Tables<'c>,
         name: &str,

@@ -39,7 +39,18 @@ pub enum Read {
         /// Whether to scan in descending order.
         reverse: bool,
     },
-    /// A [`Read::Get`] or [`Read::Scan`] in the layout of a named version.
+    /// The layout in which a table's feed is served, and some of its documents in that layout.
+    Feed {
+        /// The application's name.
+        application: String,
+        /// The table's name.
+        table: String,
+        /// The index of the entry that enabled the feed. If it is given, the read fails once the feed has restarted.
+        since: Option<Index>,
+        /// The keys and rows to convert, as the feed has recorded them.
+        written: Vec<(Bytes, crate::Row)>,
+    },
+    /// A [`Read::Get`], [`Read::Scan`] or [`Read::Feed`] in the layout of a named version.
     InLayout { read: Box<Read>, layout: ExpectedLayout },
     /// An empty document if the request key with this id is stored. It fails if the key is new and would be rejected.
     RequestKey { id: u128, holder: u64 },
@@ -118,6 +129,14 @@ pub enum ReadValue {
         pairs: Vec<(Bytes, Bytes)>,
         /// Whether the scan ended at its limit.
         more: bool,
+    },
+    /// The result of [`Read::Feed`].
+    Feed {
+        shape: crate::Shape,
+        /// Whether any row of the table has had an expiry time.
+        has_expiry: bool,
+        /// The documents of the first rows. There is at least one, unless the request had no rows.
+        documents: Vec<Bytes>,
     },
     /// The command counts, by command and version.
     Usage(Vec<Usage>),

@@ -6,16 +6,17 @@
 
 use bytes::Bytes;
 
-use crate::command::buffer::expiry_time;
+use crate::command::buffer::{RowId, attempt, expiry_time};
 use crate::command::tables::Tables;
-use crate::command::write_path::WriteOrigin;
+use crate::command::write_path::{WriteOrigin, WritePath};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::state::effects::Effects;
 use crate::state::machine::Machine;
+use crate::tables::model::remainders::patch;
 use crate::tables::model::timers::{TIMER_TABLE, expiring_row, key_of, owner_of_rows};
 use crate::{
-    Catalog, Decision, Feature, Feed, Index, Offset, Rename, Row, Shape, StateError, StateRead, SwitchFeed, TableId,
-    TimeMs, feed_of, refused,
+    Catalog, Decision, Feature, Feed, Index, Misuse, Offset, ReadError, ReadValue, Rename, Row, Shape, StateError,
+    StateRead, SwitchFeed, TableId, TimeMs, feed_of, limits, refused,
 };
 
 /// The value of a feed event. The event's key is the row's key.
@@ -66,6 +67,36 @@ impl Catalog {
     pub fn feed(&self, application: &str, table: &str) -> Option<&Feed> {
         let feeds = self.feeds.get(application)?;
         feeds.values().find(|feed| feed.table == table)
+    }
+
+    /// Returns whether the feed of `name` records the table `id`, or would do so if it were enabled now.
+    pub(crate) fn can_follow(&self, application: &str, name: &str, id: Option<TableId>) -> bool {
+        let mut feeds = self.feeds.get(application).into_iter().flatten();
+        match feeds.find(|(_, feed)| feed.table == name) {
+            Some((bound, _)) => {
+                id.is_some_and(|id| *bound == id || *bound == feed_id(self.renames_of(application), name, id))
+            }
+            None => {
+                self.applications
+                    .get(application)
+                    .and_then(|known| known.tables.get(name))
+                    == id.as_ref()
+            }
+        }
+    }
+
+    /// Fails unless the table's feed has run without interruption from the entry `since`, if that is given.
+    pub(crate) fn require_feed(&self, application: &str, table: &str, since: Option<Index>) -> Result<(), ReadError> {
+        let Some(since) = since else { return Ok(()) };
+        match self.feed(application, table) {
+            Some(feed) if feed.since == since => Ok(()),
+            Some(_) => Err(ReadError::ChangesTrimmed {
+                table: table.to_owned(),
+            }),
+            None => Err(ReadError::FeedOff {
+                table: table.to_owned(),
+            }),
+        }
     }
 
     /// Reattaches an application's feeds to their table names when another version becomes active at `index`. If a name
@@ -188,6 +219,68 @@ impl Machine {
         }
         Ok(changes)
     }
+}
+
+/// The reason why a recorded row cannot be served in a reader's shape.
+pub(crate) enum Unconverted {
+    /// A get of the row fails in the same way.
+    Current(Misuse),
+    /// The row was rewritten or converted since, so a reader that starts again with the rows does not need this document.
+    Replaced,
+}
+
+impl From<Misuse> for Unconverted {
+    fn from(misuse: Misuse) -> Unconverted {
+        Unconverted::Current(misuse)
+    }
+}
+
+/// Serves [`crate::Read::Feed`]. The documents end at the limits of a scan, or before the first row that fails.
+pub(crate) fn convert(
+    path: &mut WritePath<'_>,
+    table: &str,
+    written: &[(Bytes, Row)],
+) -> Result<ReadValue, Unconverted> {
+    let (id, shape) = path.buffer.tables.find(table)?;
+    let mut documents = Vec::new();
+    let mut bytes = 0;
+    for (key, row) in written.iter().take(limits::SCAN_ROWS_MAX) {
+        match in_shape(path, RowId::new(table, id, key), row, shape) {
+            Ok(document) => {
+                bytes += document.len();
+                documents.push(document);
+            }
+            Err(error) if documents.is_empty() => return Err(error),
+            Err(_) => break,
+        }
+        if bytes >= limits::SCAN_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(ReadValue::Feed {
+        shape,
+        has_expiry: path.buffer.tables.catalog.expiring.contains(&id),
+        documents,
+    })
+}
+
+/// Returns a recorded row's document in `shape`.
+///
+/// A row's last change must agree with a get. The background conversion records no change, although it merges the row with
+/// its remainders. A row that still reads as it was recorded is therefore served from the state.
+fn in_shape(path: &mut WritePath<'_>, at: RowId<'_>, written: &Row, shape: Shape) -> Result<Bytes, Unconverted> {
+    let WritePath { buffer, remainders, .. } = path;
+    let stored = buffer.row(at.id, at.key)?;
+    if let Some(stored) = &stored {
+        let current = attempt(remainders.in_shape(buffer, at, stored, written.shape))?;
+        let is_same = |current: Bytes| {
+            current == written.document || patch::difference(Some(&current), Some(&written.document)).is_empty()
+        };
+        if current.is_some_and(is_same) {
+            return Ok(remainders.in_shape(buffer, at, stored, shape)?);
+        }
+    }
+    attempt(remainders.in_shape(buffer, at, written, shape))?.ok_or(Unconverted::Replaced)
 }
 
 /// Returns the id under which the feed of a table's name is stored.

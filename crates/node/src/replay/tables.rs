@@ -207,6 +207,7 @@ fn row_read(value: Result<ReadValue, ReadError>) -> Result<RowRead, Error> {
         Ok(
             ReadValue::Pairs { .. }
             | ReadValue::Usage(_)
+            | ReadValue::Feed { .. }
             | ReadValue::Remainders(_)
             | ReadValue::Reply(_)
             | ReadValue::Refused(_),

@@ -306,8 +306,10 @@ pub(super) async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> R
         ReadValue::Reply(reply) => serde_json::from_slice(&reply)
             .map_err(|error| ApiError::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
         ReadValue::Refused(reason) => Err(codes::from_documents_refusal(&reason)),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Remainders(_) => {
-            Err(codes::wrong_value())
-        }
+        ReadValue::Document(_)
+        | ReadValue::Pairs { .. }
+        | ReadValue::Usage(_)
+        | ReadValue::Feed { .. }
+        | ReadValue::Remainders(_) => Err(codes::wrong_value()),
     }
 }

@@ -33,7 +33,9 @@ impl Lane {
         match read {
             Read::InLayout { read, .. } => Lane::query_application(read),
             Read::Get { .. } | Read::RequestKey { .. } | Read::Usage { .. } => None,
+            Read::Feed { written, .. } if written.is_empty() => None,
             Read::Scan { application, .. }
+            | Read::Feed { application, .. }
             | Read::Remainders { application, .. }
             | Read::FailedImports { application, .. }
             | Read::Query { application, .. }

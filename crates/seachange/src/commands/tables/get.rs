@@ -1,5 +1,6 @@
 //! `seachange get`: reads one document.
 
+use client::Admin;
 use client::wire::Consistency;
 use environment::Environment;
 
@@ -26,9 +27,30 @@ pub struct Arguments {
     #[arg(long, value_name = "FIELD", conflicts_with_all = ["json", "raw"])]
     pub blob: Option<String>,
     #[command(flatten)]
+    pub layout: Layout,
+    #[command(flatten)]
     pub freshness: Freshness,
     #[command(flatten)]
     pub cluster: ClusterFlags,
+}
+
+/// The flag with which `get`, `scan` and `watch` select a layout.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Layout {
+    /// Read the table in the layout of this application version
+    #[arg(long, value_name = "VERSION")]
+    pub app_version: Option<u32>,
+}
+
+impl Layout {
+    /// Returns a client that reads the application in the selected layout.
+    #[must_use]
+    pub fn select(self, admin: Admin, application: &str) -> Admin {
+        match self.app_version {
+            Some(version) => admin.for_version(application, version),
+            None => admin,
+        }
+    }
 }
 
 /// The consistency flag that all read commands share.
@@ -57,7 +79,7 @@ impl Arguments {
     /// # Errors
     /// Fails if the row does not exist, or if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.admin(&environment)?;
+        let admin = self.layout.select(self.cluster.admin(&environment)?, &self.app);
         let consistency = self.freshness.consistency();
         if let Some(field) = &self.blob {
             let read = admin.get_blob((&self.app, &self.table), &self.key, field, consistency);

@@ -4,7 +4,7 @@ use client::Admin;
 use client::wire::{DocumentsParameters, IndexRowsParameters, Row, Rows, RowsParameters};
 use environment::Environment;
 
-use super::get::Freshness;
+use super::get::{Freshness, Layout};
 use super::view::consistently;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
@@ -61,6 +61,8 @@ pub struct Arguments {
     #[arg(long)]
     pub reverse: bool,
     #[command(flatten)]
+    pub layout: Layout,
+    #[command(flatten)]
     pub freshness: Freshness,
     #[command(flatten)]
     pub cluster: ClusterFlags,
@@ -72,10 +74,8 @@ impl Arguments {
     /// # Errors
     /// The table does not exist, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self
-            .filter
-            .iter()
-            .fold(self.cluster.admin(&environment)?, Admin::with_filter);
+        let admin = self.layout.select(self.cluster.admin(&environment)?, &self.app);
+        let admin = self.filter.iter().fold(admin, Admin::with_filter);
         // A view costs the node a checkpoint, which a single page does not need.
         if !self.read(admin.clone(), true).await? {
             consistently(

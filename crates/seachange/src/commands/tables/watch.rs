@@ -4,6 +4,7 @@ use client::wire::{Code, RowChange, RowChangesParameters};
 use client::{Admin, RowChanges};
 use environment::Environment;
 
+use super::get::Layout;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
@@ -28,8 +29,10 @@ pub struct Arguments {
     #[arg(long)]
     pub once: bool,
     /// Disable the table's feed, so that its changes are no longer retained
-    #[arg(long, conflicts_with_all = ["prefix", "from", "cursor", "once"], alias = "off")]
+    #[arg(long, conflicts_with_all = ["prefix", "from", "cursor", "once", "app_version"], alias = "off")]
     pub disable_feed: bool,
+    #[command(flatten)]
+    pub layout: Layout,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -49,7 +52,7 @@ impl Arguments {
     /// # Errors
     /// The table does not exist, the requested changes are no longer retained, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.admin(&environment)?;
+        let admin = self.layout.select(self.cluster.admin(&environment)?, &self.app);
         if self.disable_feed {
             let switched = admin.switch_feed(&self.app, &self.table, false).await?;
             let text = format!(

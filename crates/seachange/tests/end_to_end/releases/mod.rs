@@ -7,6 +7,7 @@ mod new_features;
 mod rolling;
 mod stored_rows;
 mod takeover;
+mod watches;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -114,3 +114,129 @@ fn purged_name_is_another_layout() {
         [None, Some(json!(1))]
     );
 }
+
+fn enable_feed(shop: &mut Shop, table: &str) -> Index {
+    shop.run.switch_feed(table, true);
+    shop.catalog().feed("notes", table).unwrap().since
+}
+
+/// Returns the changes that a client of `version` receives from a table's feed.
+fn follow(shop: &Shop, table: &str, version: u32, since: Option<Index>) -> Result<Vec<Value>, ReadError> {
+    let events = shop.run.rows.events.iter();
+    let written = events
+        .filter(|(stream, _)| *stream == feed_of("notes", table))
+        .map(|(_, event)| {
+            let change = RowChange::from_bytes(&event.value).unwrap();
+            (
+                event.key.clone().unwrap(),
+                Row::new(change.shape, change.document.unwrap()),
+            )
+        });
+    let read = Box::new(Read::Feed {
+        application: "notes".into(),
+        table: table.into(),
+        since,
+        written: written.collect(),
+    });
+    let layout = ExpectedLayout {
+        version: Version(version),
+        caller: None,
+    };
+    let read = Read::InLayout { read, layout };
+    match shop
+        .run
+        .machine
+        .read(&read, &shop.run.rows, &mut shop.code(), &mut shop.code())?
+    {
+        ReadValue::Feed { documents, .. } => Ok(documents.iter().map(|document| parse(document)).collect()),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_unavailable(followed: Result<Vec<Value>, ReadError>) -> bool {
+    matches!(followed, Err(ReadError::LayoutUnavailable { .. }))
+}
+
+/// Returns a shop whose feed has two changes in shape 2, which lacks the field `old`.
+fn reshaped() -> Shop {
+    let mut shop = shop(&[table("items", 1, &[])]);
+    enable_feed(&mut shop, "items");
+    shop.upgrade(&Layout::new(&[table("items", 2, &[1])], &[]));
+    for n in [2, 3] {
+        shop.put("items", "a", json!({"n": n, "shape": 2}));
+    }
+    shop
+}
+
+#[test]
+fn feed_keeps_shape_until_finalization() {
+    let mut shop = reshaped();
+    let expected = [2, 3].map(|n| json!({"n": n, "shape": 1, "old": 1}));
+    assert_eq!(follow(&shop, "items", 1, None).unwrap(), expected);
+    shop.step(Step::Finalize);
+    assert!(is_unavailable(follow(&shop, "items", 1, None)));
+    assert_eq!(follow(&shop, "items", 2, None).unwrap().pop(), get(&shop, "items", 2));
+}
+
+#[test]
+fn last_change_agrees_with_get() {
+    let mut shop = reshaped();
+    shop.step(Step::Revert);
+    while let Some(batch) = next_batch(shop.catalog(), "notes", 1) {
+        shop.apply(Body::ConvertRows(batch));
+    }
+    assert_eq!(get(&shop, "items", 1).unwrap()["old"], 1);
+    assert_eq!(follow(&shop, "items", 1, None).unwrap().pop(), get(&shop, "items", 1));
+    assert!(is_unavailable(follow(&shop, "items", 2, None)));
+    // This retires the only version that converts the recorded shape.
+    shop.settle();
+    assert!(matches!(
+        follow(&shop, "items", 1, None),
+        Err(ReadError::ChangesTrimmed { .. })
+    ));
+}
+
+#[test]
+fn unconvertible_change_ends_the_feed() {
+    let mut shop = reshaped();
+    shop.code.migrate = Rc::new(|_, _, row: Value| (row["n"] != 3).then_some(row));
+    assert_eq!(follow(&shop, "items", 1, None).unwrap().len(), 1);
+    shop.code.migrate = Rc::new(|_, _, row: Value| (row["n"] != 2).then_some(row));
+    assert!(matches!(
+        follow(&shop, "items", 1, None),
+        Err(ReadError::ChangesTrimmed { .. })
+    ));
+}
+
+#[test]
+fn feed_of_replaced_table_is_unavailable() {
+    let mut shop = shop(&[table("items", 1, &[])]);
+    enable_feed(&mut shop, "items");
+    let mut moved = table_move("items", "items", programs("", "converted"), programs("", "converted"));
+    moved.since = Version(2);
+    shop.upgrade(&Layout::new(&[table("items", 1, &[])], &[moved]));
+    let since = Some(enable_feed(&mut shop, "items"));
+    assert!(is_unavailable(follow(&shop, "items", 1, since)));
+    assert!(follow(&shop, "items", 2, since).is_ok());
+    shop.revert();
+    assert!(matches!(
+        follow(&shop, "items", 1, since),
+        Err(ReadError::ChangesTrimmed { .. })
+    ));
+    assert!(follow(&shop, "items", 1, None).is_ok());
+}
+
+#[test]
+fn feed_of_renamed_table_continues() {
+    for (program, is_enabled) in [("", true), ("converted", true), ("", false)] {
+        let mut shop = shop(&[table("items", 1, &[])]);
+        let since = is_enabled.then(|| enable_feed(&mut shop, "items"));
+        let moved = table_move("items", "renamed", programs("", program), programs("", program));
+        shop.upgrade(&Layout::new(&[table("renamed", 1, &[])], &[moved]));
+        shop.put("renamed", "b", json!({"n": 2}));
+        let followed = follow(&shop, "items", 1, since);
+        assert_eq!(followed.as_ref().ok().map(Vec::len), since.map(|_| 1), "{followed:?}");
+        shop.step(Step::Finalize);
+        assert!(is_unavailable(follow(&shop, "items", 1, since)));
+    }
+}
