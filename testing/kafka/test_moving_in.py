@@ -12,6 +12,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, To
 from confluent_kafka.admin import AclBindingFilter, AdminClient, ConfigResource, NewPartitions, NewTopic
 from harness import Cluster, until
 from mock_cluster import MockCluster
+from scripted_source import ABORT, COMMIT, GZIP, TRANSACTIONAL, ScriptedSource, batch, control
 from test_acls import acl
 from test_features import only
 
@@ -95,6 +96,13 @@ class Case(unittest.TestCase):
         arguments = ["migrate", "switch", f"--from=kafka://{self.brokers}", *flags]
         until("the switch", lambda: self.target.attempt(*arguments).returncode == 0, interval=0.2)
 
+    def await_losses(self):
+        def report():
+            done = self.target.attempt("migrate", "switch", f"--from=kafka://{self.brokers}", "--dry-run", "--json")
+            return None if (found := json.loads(done.stdout))["blockers"] else found
+
+        return until("the copy", report, interval=0.2)["losses"]
+
     def check_copy(self, topic=None, read=contents):
         self.assertEqual(read(self.target.addresses(), topic or self.topic), read(self.brokers, topic or self.topic))
 
@@ -175,16 +183,46 @@ class AnySource(Case):
             only(admin.describe_configs([ConfigResource("topic", self.topic)]))["retention.ms"].value, "-1"
         )
 
-    def test_retention_blocks_only_its_topic(self):
+    def test_expired_offsets_are_skipped_and_listed(self):
         self.produce(range(10), self.create())
-        other = self.create("-other")
+        purged = self.create("-repartition")
         number = self.migrate("start")["id"]
         self.target.run("migrate", "pause", number)
-        for topic in (self.topic, other):
+        for topic, start in ((self.topic, 15), (purged, 5)):
             self.produce(range(10), topic)
-        only(self.admin.delete_records([TopicPartition(self.topic, 0, 15)]))
+            only(self.admin.delete_records([TopicPartition(topic, 0, start)]))
         self.target.run("migrate", "resume", number)
-        self.await_problem("10 to 14")
+        self.assertEqual(list(self.await_losses()), [f"skipped:{self.topic}"])
+        self.assertIn("5 in partition 0 from 10 to 14", self.status()["kafka"]["skipped"][self.topic])
+        self.migrate("switch", code=1)
+        self.switch("--accept=skipped:*")
+        self.check_copy()
+
+    def test_commit_after_switch_is_reported(self):
+        self.produce(range(3), self.create())
+
+        def commit(group, offset):
+            with closing(consumer(self.brokers, self.topic + group)) as member:
+                member.commit(offsets=[TopicPartition(self.topic, 0, offset)], asynchronous=False)
+
+        for group in ("-moved", "-forgotten"):
+            commit(group, 1)
+        self.migrate("start")
+        self.switch()
+        self.migrate("switch", "--dry-run")
+        commit("-forgotten", 2)
+        self.assertEqual(self.target.attempt("migrate", "finalize").returncode, 1)
+        groups = until("the finding", lambda: self.status()["kafka"].get("late_groups"), interval=0.2)
+        self.assertEqual(list(groups), [f"{self.topic}-forgotten"])
+        until("the finding", lambda: ("split_brain", "critical") in self.findings(), interval=0.2)
+        self.target.run("migrate", "finalize", "--force")
+
+    def test_lost_topic_blocks_only_itself(self):
+        self.produce(range(10), self.create())
+        self.produce(range(10), other := self.create("-other"))
+        self.migrate("start")
+        only(self.admin.delete_topics([self.topic]))
+        self.await_problem("does not list")
         self.migrate("switch", "--accept=topic:*", code=1)
         self.switch(f"--accept=topic:{self.topic}")
         self.check_copy(other)
@@ -296,6 +334,77 @@ class SeachangeSource(Case):
         self.assertEqual(admins[0].describe_acls(of_app).result(), [acl("topic", self.topic, "read")])
         files = [it for it in self.target.directory.rglob("*") if it.is_file() and token.encode() in it.read_bytes()]
         self.assertEqual([it.name for it in files], ["source"])
+
+
+class Scripted(Case):
+    def setUp(self):
+        self.target, self.topic = self.enterContext(Cluster()), "orders"
+        self.target.start("a")
+        self.script = self.enterContext(ScriptedSource(self.topic))
+        self.brokers = self.script.brokers
+
+    def add(self, offsets, present=None, attributes=0, producer=-1):
+        records = {offset: (b"%d" % offset, bytes(200)) for offset in (offsets if present is None else present)}
+        self.script.batches.append(batch(offsets, records, attributes, producer))
+
+    def copied_offsets(self):
+        ((bounds, records),) = contents(self.target.addresses(), self.topic)
+        return bounds, [record[0] for record in records]
+
+    def copy_sparse_log(self):
+        far, unknown = 1 << 32, 99
+        self.add(range(2, 9), [3, 4, 7], GZIP)
+        self.add(range(9, 11), [])
+        self.add(range(12, 14), attributes=TRANSACTIONAL, producer=0)
+        self.script.batches.append(control(14, unknown, producer=0))
+        self.add(range(16, 17), attributes=TRANSACTIONAL, producer=0)
+        self.script.batches.append(control(17, ABORT, producer=0))
+        self.add(range(19, 20), attributes=TRANSACTIONAL, producer=1)
+        self.script.batches.append(control(20, COMMIT, producer=1))
+        self.add(range(far, far + 1))
+        self.script.batches.append(control(far + 1, unknown))
+        self.script.aborted = [(0, 12)]
+        self.migrate("start", "--dry-run")
+        self.migrate("start")
+        self.switch()
+        self.target.stop("a", kill=True)
+        self.target.start("a")
+        self.assertEqual(self.copied_offsets(), ((0, far + 2), [3, 4, 7, 19, far]))
+
+    def test_gaps_and_unknown_controls_are_copied(self):
+        self.copy_sparse_log()
+
+    def test_unknown_control_commits_nothing(self):
+        self.script.configs = {"cleanup.policy": "compact"}
+        self.copy_sparse_log()
+
+    def test_switch_lists_what_retention_deletes(self):
+        self.add(range(100), attributes=GZIP)
+        size = len(self.script.batches[0].data)
+        self.script.configs = {"cleanup.policy": "compact,delete", "retention.bytes": str(size - 1)}
+        self.migrate("start")
+        self.assertEqual(list(self.await_losses()), ["retention:orders"])
+        self.script.configs["retention.bytes"] = str(size)
+        self.switch()
+        self.assertEqual(self.copied_offsets(), ((0, 100), list(range(100))))
+
+    def test_dry_run_covers_the_users(self):
+        self.target.run("access", "begin", "--data", "a", "--write", "admin")
+        self.target.token_file = self.target.directory / "admin"
+        self.target.run("access", "require")
+        self.script.group_types = {kind: kind for kind in ("classic", "consumer", "share", "streams")}
+        self.script.settings = {"auto.create.topics.enable": "true", "offsets.retention.minutes": "10080"}
+        self.script.readers = ["CN=billing,O=Acme", "audit"]
+        report = self.migrate("start", "--acls", "--dry-run", code=1)
+        self.assertEqual(list(report["losses"]), ["group:share", "principal:CN=billing,O=Acme", "protocol:streams"])
+        self.assertEqual((list(report["warnings"]), report["groups"]), (["broker:auto.create.topics.enable"], 3))
+        self.migrate("start", "--acls")
+        self.switch("--accept=group:share", "--accept=protocol:*", "--map-principal=CN=billing,O=Acme=billing")
+        login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "admin"}
+        login["sasl.password"] = self.target.token_file.read_text().strip()
+        admin = AdminClient(settings(self.target.addresses()) | login)
+        acls = admin.describe_acls(AclBindingFilter("topic", self.topic, "literal", None, None, "any", "any")).result()
+        self.assertCountEqual([binding.principal for binding in acls], ["User:billing", "User:audit"])
 
 
 class MockSource(Case):

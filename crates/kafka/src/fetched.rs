@@ -4,15 +4,31 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use machine::Offset;
 use machine::kafka::{KafkaError, Record};
-use record_batch::{HEADER_BYTES, Header, Marker};
+use machine::migration::model::topics::SizedRecord;
+use machine::{Offset, TimeMs};
+use record_batch::{Gap, HEADER_BYTES, Header, Marker, put_record};
 
 use crate::batch::{Batch, sealed};
+use crate::compression::{Budget, read_portable};
 use crate::messages::FetchedPartition;
 
 /// The attribute with which Kafka's cleaner marks tombstones and markers (KIP-534). It does not affect how records are decoded.
 const DELETE_HORIZON: u16 = 0b100_0000;
+
+/// The size at which the consecutive records of a sparse batch are continued in another batch.
+const RUN_BYTES: usize = 1 << 20;
+
+/// Encodes the placeholder for the first of the missing `offsets`, and returns it with the offsets that it covers.
+#[must_use]
+pub fn gap_batch(offsets: Range<Offset>, time: TimeMs) -> (Range<Offset>, Bytes) {
+    let gap = Gap {
+        offset: offsets.start.0 as i64,
+        length: offsets.end.0.saturating_sub(offsets.start.0).clamp(1, i32::MAX as u64) as i32,
+    };
+    let end = Offset(offsets.start.0 + gap.length as u64);
+    (offsets.start..end, gap.to_batch(time.0 as i64).into())
+}
 
 /// One complete batch, which has not been validated.
 pub struct FetchedBatch {
@@ -56,6 +72,18 @@ impl FetchedBatch {
         self.header.count - 1 == self.header.last_offset_delta
     }
 
+    /// Returns whether the batch is a copy's placeholder for missing offsets.
+    #[must_use]
+    pub fn is_gap(&self) -> bool {
+        Gap::of(&self.header).is_some()
+    }
+
+    /// Returns the latest timestamp, or 0 if the batch has none.
+    #[must_use]
+    pub fn time(&self) -> TimeMs {
+        TimeMs(self.header.max_timestamp.try_into().unwrap_or(0))
+    }
+
     fn is_control(&self) -> bool {
         self.header.attributes & Header::CONTROL != 0
     }
@@ -73,39 +101,144 @@ impl FetchedBatch {
         Batch::take(&mut bytes).map_err(reason)
     }
 
-    /// Validates a dense batch, and returns it as a partition stores it, without the source's leader epoch.
+    /// Returns the transaction marker in a control batch, with its offset. Consumers ignore all other control records.
+    fn marker(&self) -> Result<Option<(Offset, Marker)>, String> {
+        if self.header.count == 0 {
+            return Ok(None);
+        }
+        let mut found = None;
+        let first = |offset, record: Record| {
+            if let Some(&[_, _, 0, kind @ (0 | 1), ..]) = record.key.as_deref() {
+                let marker = Marker {
+                    producer_id: self.header.producer_id,
+                    producer_epoch: self.header.producer_epoch,
+                    is_commit: kind == 1,
+                };
+                found = Some((offset, marker));
+            }
+            false
+        };
+        self.decode()?.scan(Offset(0), first).map_err(reason)?;
+        Ok(found.filter(|(offset, marker)| marker.producer_id >= 0 && self.offsets().contains(offset)))
+    }
+
+    /// Validates the batch, and passes its stored form to `visit` until that returns `false`.
+    ///
+    /// A stored batch has a record at each offset, and lacks the source's leader epoch. A batch with gaps therefore becomes
+    /// several uncompressed ones, and a batch that has neither records nor a marker becomes none.
     ///
     /// # Errors
     /// Returns the reason why it is invalid.
-    pub fn to_stored(&self) -> Result<Bytes, String> {
-        let (batch, header) = (self.decode()?, &self.header);
-        if !self.is_control() {
-            let latest = batch.check().map_err(reason)?;
-            return Ok(batch.stamped(latest.unwrap_or_default(), false));
+    pub fn visit_stored(&self, mut visit: impl FnMut(Range<Offset>, Bytes) -> bool) -> Result<(), String> {
+        if self.is_control() {
+            // Kafka sets further attributes on some markers, with which apply would not recognize them.
+            if let Some((offset, marker)) = self.marker()? {
+                let batch = marker.to_batch(offset.0 as i64, self.time().0 as i64);
+                visit(offset..Offset(offset.0 + 1), batch.into());
+            }
+        } else if self.is_dense() {
+            visit(self.offsets(), stamped(&self.decode()?)?);
+        } else {
+            self.visit_runs(visit)?;
         }
-        // Kafka sets further attributes on some markers, with which apply would not recognize them.
-        let is_commit = match &batch.records().map_err(reason)?[..] {
-            [(_, Record { key: Some(key), .. })] if matches!(key[..], [_, _, 0, 0 | 1, ..]) => key[3] == 1,
-            _ => return Err("a control batch is not a transaction marker".to_owned()),
-        };
-        let marker = Marker {
-            producer_id: header.producer_id,
-            producer_epoch: header.producer_epoch,
-            is_commit,
-        };
-        Ok(marker.to_batch(header.base_offset, header.max_timestamp.max(0)).into())
+        Ok(())
     }
 
-    /// Returns whether `stored` is this batch's copy.
+    /// Encodes each run of consecutive records as a batch.
+    fn visit_runs(&self, mut visit: impl FnMut(Range<Offset>, Bytes) -> bool) -> Result<(), String> {
+        self.header.verify_checksum(&self.bytes)?;
+        if self.header.count == 0 {
+            return Ok(());
+        }
+        let codec = (self.header.attributes & Header::COMPRESSION) as u8;
+        let content = read_portable(codec, self.bytes.slice(HEADER_BYTES..), Budget::for_stored(&|| false));
+        let content = content.map_err(reason)?.decompressed;
+        let mut rest = &content[..];
+        let mut deltas = 0..0;
+        let mut encoded = Vec::new();
+        for _ in 0..self.header.count {
+            let record = record_batch::Record::take(&mut rest)?;
+            let delta = i32::try_from(record.offset_delta).map(i64::from).unwrap_or(-1);
+            if !(deltas.end..=self.header.last_offset_delta.into()).contains(&delta) {
+                return Err("the records of a batch are not in the order of their offsets".to_owned());
+            }
+            if delta > deltas.end || encoded.len() >= RUN_BYTES {
+                if !deltas.is_empty() && !self.visit_run(&deltas, &encoded, &mut visit)? {
+                    return Ok(());
+                }
+                deltas.start = delta;
+                encoded.clear();
+            }
+            deltas.end = delta + 1;
+            let position = delta - deltas.start;
+            put_record(
+                record.timestamp_delta,
+                position,
+                record.key,
+                record.value,
+                record.headers,
+                &mut encoded,
+            );
+        }
+        self.visit_run(&deltas, &encoded, &mut visit).map(drop)
+    }
+
+    fn visit_run(
+        &self,
+        deltas: &Range<i64>,
+        records: &[u8],
+        visit: impl FnOnce(Range<Offset>, Bytes) -> bool,
+    ) -> Result<bool, String> {
+        let count = (deltas.end - deltas.start) as i32;
+        let header = Header {
+            base_offset: self.header.base_offset.saturating_add(deltas.start),
+            attributes: self.header.attributes & !(Header::COMPRESSION | DELETE_HORIZON),
+            last_offset_delta: count - 1,
+            base_sequence: match self.header.base_sequence {
+                // Sequence numbers wrap from the maximum to 0.
+                first @ 0.. => first.wrapping_add(deltas.start as i32) & i32::MAX,
+                none => none,
+            },
+            count,
+            ..self.header
+        };
+        let batch = Batch::take(&mut sealed([&header.to_bytes()[..], records].concat())).map_err(reason)?;
+        Ok(visit(batch.offsets(), stamped(&batch)?))
+    }
+
+    /// Returns whether `stored` is an unchanged copy of this batch. It can also be [a part of one](FetchedBatch::visit_stored).
     #[must_use]
-    pub fn matches(&self, stored: &FetchedBatch) -> bool {
-        let is_identical = Header {
+    pub fn is_identical(&self, stored: &FetchedBatch) -> bool {
+        let header = Header {
             leader_epoch: 0,
             ..self.header
-        } == stored.header
-            && self.bytes[HEADER_BYTES..] == stored.bytes[HEADER_BYTES..];
-        is_identical || self.to_stored().is_ok_and(|bytes| bytes == stored.bytes)
+        };
+        header == stored.header && self.bytes[HEADER_BYTES..] == stored.bytes[HEADER_BYTES..]
     }
+
+    #[must_use]
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Returns the parts of the batch's size that the records from `from` on account for. `decoded` is this batch.
+    fn sizes_from(&self, decoded: &Batch, from: Offset) -> Result<Vec<u64>, String> {
+        let mut uncompressed = Vec::new();
+        let mut earlier = 0;
+        let add = |offset, record: Record| {
+            earlier += usize::from(offset < from);
+            uncompressed.push(record.uncompressed_bytes());
+            true
+        };
+        decoded.scan(Offset(0), add).map_err(reason)?;
+        Ok(SizedRecord::divide(self.bytes.len() as u64, &uncompressed).split_off(earlier))
+    }
+}
+
+/// Validates a batch that has a record at each offset, and returns the bytes to store.
+fn stamped(batch: &Batch) -> Result<Bytes, String> {
+    let latest = batch.check().map_err(reason)?;
+    Ok(batch.stamped(latest.unwrap_or_default(), false))
 }
 
 fn reason(error: KafkaError) -> String {
@@ -116,6 +249,8 @@ fn reason(error: KafkaError) -> String {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct CommittedRecords {
     pub records: Vec<(Offset, Record)>,
+    /// For each record, its part of the size of its batch at the source.
+    pub sizes: Vec<u64>,
     /// The offset from which to continue.
     pub next: Offset,
     /// Whether the source has removed any of the offsets that were read.
@@ -140,9 +275,9 @@ pub fn committed_records(
     if batches.is_empty() {
         // Compaction has removed all remaining records.
         return Ok(CommittedRecords {
-            records: Vec::new(),
             next: from.max(Offset(stable_end.try_into().unwrap_or(0))),
             has_gap: true,
+            ..CommittedRecords::default()
         });
     }
     aborted.sort_by_key(|it| std::cmp::Reverse(it.first));
@@ -162,7 +297,10 @@ pub fn committed_records(
         page.has_gap |= offsets.start > page.next || !batch.is_dense();
         let is_aborted = header.attributes & Header::TRANSACTIONAL != 0 && aborting.contains(&header.producer_id);
         if batch.is_control() {
-            aborting.remove(&header.producer_id);
+            // Compaction can empty a marker's batch. A control record of another type does not end the transaction.
+            if aborting.contains(&header.producer_id) && (header.count == 0 || batch.marker()?.is_some()) {
+                aborting.remove(&header.producer_id);
+            }
         } else if !is_aborted && header.count > 0 {
             let decoded = batch.decode()?;
             if decoded.lacks_timestamp() {
@@ -171,12 +309,14 @@ pub fn committed_records(
                     offsets.start
                 ));
             }
+            let mut sizes = batch.sizes_from(&decoded, from)?.into_iter();
             let mut is_full = false;
             let visit = |offset: Offset, record| {
                 is_full = !(page.next..offsets.end).contains(&offset) || !admits(&record);
                 if !is_full {
                     page.next = Offset(offset.0 + 1);
                     page.records.push((offset, record));
+                    page.sizes.push(sizes.next().unwrap_or_default());
                 }
                 !is_full
             };
@@ -256,10 +396,62 @@ mod tests {
             page,
             Ok(CommittedRecords {
                 records: records(&[2, 4, 6]),
+                sizes: vec![38, 39, 69],
                 next: Offset(8),
                 has_gap: true
             })
         );
+    }
+
+    /// Returns a control batch of producer 7 whose type no client knows.
+    fn unknown_control(offset: i64) -> Bytes {
+        let mut batch = marker(offset, true).to_vec();
+        batch[HEADER_BYTES + 8] = 99;
+        sealed(batch)
+    }
+
+    fn stored(mut batch: Bytes) -> Result<Vec<Bytes>, String> {
+        let mut stored = Vec::new();
+        let add = |_, bytes| {
+            stored.push(bytes);
+            true
+        };
+        FetchedBatch::take(&mut batch)?.unwrap().visit_stored(add)?;
+        Ok(stored)
+    }
+
+    #[test]
+    fn unknown_control_record_ends_no_transaction() {
+        let by = Sequenced {
+            producer: 7,
+            epoch: 0,
+            first: 0,
+        };
+        let aborted = |offset| encode_transactional(&records(&[offset]), by);
+        let fetched = FetchedPartition {
+            batches: [aborted(0), unknown_control(1), aborted(2), marker(3, false)]
+                .concat()
+                .into(),
+            aborted: vec![crate::messages::AbortedTransaction { producer: 7, first: 0 }],
+            ..FetchedPartition::default()
+        };
+        assert_eq!(committed_records(fetched, Offset(0), |_| true).unwrap().records, []);
+        assert_eq!(stored(unknown_control(1)), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn sparse_batch_is_split_into_runs() {
+        let batch = |offsets, first| {
+            let by = Sequenced {
+                producer: 7,
+                epoch: 0,
+                first,
+            };
+            encode_transactional(&records(offsets), by)
+        };
+        let runs = vec![batch(&[3, 4], 10), batch(&[7], 14), batch(&[9], 16)];
+        assert_eq!(stored(batch(&[3, 4, 7, 9], 10)), Ok(runs));
+        assert!(stored(batch(&[3, 7, 5, 9], 10)).is_err());
     }
 
     #[test]
@@ -268,10 +460,7 @@ mod tests {
             (marker(3, false), Header::APPEND_TIME),
             (encode(&records(&[3]), None), DELETE_HORIZON),
         ] {
-            let fetched = FetchedBatch::take(&mut with_attributes(&batch, attributes))
-                .unwrap()
-                .unwrap();
-            assert_eq!(fetched.to_stored(), Ok(batch));
+            assert_eq!(stored(with_attributes(&batch, attributes)), Ok(vec![batch]));
         }
     }
 

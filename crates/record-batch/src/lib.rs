@@ -11,7 +11,7 @@ mod marker;
 mod record;
 
 pub use header::{HEADER_BYTES, Header, magic, seal, total_size};
-pub use marker::Marker;
+pub use marker::{Gap, Marker};
 pub use record::{Record, RecordHeader, RecordHeaders, put_record};
 
 /// A description of why a batch is malformed.

@@ -1,4 +1,4 @@
-//! The control batch that ends a transaction in a partition.
+//! The control batches that end a transaction in a partition, and that stand for offsets without records.
 
 use crate::{HEADER_BYTES, Header, Record, put_record, seal};
 
@@ -17,14 +17,59 @@ pub struct Marker {
     pub is_commit: bool,
 }
 
+/// A placeholder for offsets without records, in a partition that was copied from Kafka.
+///
+/// Its batch is a commit marker without a producer, so it ends no transaction and every consumer skips it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Gap {
+    pub offset: i64,
+    /// The number of offsets, which is at least 1.
+    pub length: i32,
+}
+
+impl Gap {
+    /// Encodes the gap as a batch. `time` is in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn to_batch(self, time: i64) -> Vec<u8> {
+        let marker = Marker {
+            producer_id: Header::EMPTY.producer_id,
+            producer_epoch: Header::EMPTY.producer_epoch,
+            is_commit: true,
+        };
+        marker.to_batch_spanning(self.offset, self.length.max(1) - 1, time)
+    }
+
+    /// Returns the gap for which a batch stands, or `None` for any other batch.
+    #[inline]
+    #[must_use]
+    pub fn of(header: &Header) -> Option<Gap> {
+        let is_gap = header.attributes == Header::TRANSACTIONAL | Header::CONTROL
+            && header.producer_id == Header::EMPTY.producer_id
+            && header.count == 1;
+        let length = header
+            .last_offset_delta
+            .checked_add(1)
+            .filter(|length| is_gap && *length > 0)?;
+        Some(Gap {
+            offset: header.base_offset,
+            length,
+        })
+    }
+}
+
 impl Marker {
     /// Encodes the marker as a batch. `time` is in milliseconds since the Unix epoch.
     #[must_use]
     pub fn to_batch(self, offset: i64, time: i64) -> Vec<u8> {
+        self.to_batch_spanning(offset, 0, time)
+    }
+
+    /// Encodes a batch whose only record is at its last offset.
+    fn to_batch_spanning(self, offset: i64, last_offset_delta: i32, time: i64) -> Vec<u8> {
         let header = Header {
             base_offset: offset,
             attributes: Header::TRANSACTIONAL | Header::CONTROL,
-            last_offset_delta: 0,
+            last_offset_delta,
             base_timestamp: time,
             max_timestamp: time,
             producer_id: self.producer_id,
@@ -34,7 +79,14 @@ impl Marker {
         };
         let key = if self.is_commit { COMMIT } else { ABORT };
         let mut batch = header.to_bytes().to_vec();
-        put_record(0, 0, Some(&key), Some(&VALUE), std::iter::empty(), &mut batch);
+        put_record(
+            0,
+            last_offset_delta.into(),
+            Some(&key),
+            Some(&VALUE),
+            std::iter::empty(),
+            &mut batch,
+        );
         seal(&mut batch);
         batch
     }

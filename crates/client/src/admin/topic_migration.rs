@@ -71,7 +71,20 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn topic_page(&self, request: Bytes) -> Result<Bytes, Error> {
-        let request = HttpRequest::post("/v1/handover/topics", request);
+        self.read_topic_page("/v1/handover/topics", request).await
+    }
+
+    /// Like [`Admin::topic_page`], but the records of compacted topics have the sizes that retention counts. Only a cluster at
+    /// level 5 can store those.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn topic_page_with_sizes(&self, request: Bytes) -> Result<Bytes, Error> {
+        self.read_topic_page("/v1/handover/topics?sizes=true", request).await
+    }
+
+    async fn read_topic_page(&self, path: &str, request: Bytes) -> Result<Bytes, Error> {
+        let request = HttpRequest::post(path, request);
         let request = request.header("content-type", "application/octet-stream");
         self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
     }

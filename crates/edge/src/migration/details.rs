@@ -5,6 +5,7 @@ use client::wire::{
     MigrationTableRecord, MigrationTargetCounts, MigrationVerdict, MigrationVerdictState, to_base64,
 };
 use machine::log::codec::Codec;
+use machine::migration::model::kafka_import::KafkaImport;
 use machine::migration::model::replication::{ReplicationOptions, ReplicationVerdict, SourceState, TargetState};
 use machine::{Catalog, Change, ChangeId, Index, Migration, MigrationTable, Subject, TableProgress};
 
@@ -27,7 +28,22 @@ pub(crate) fn of(index: Index, catalog: &Catalog, id: ChangeId) -> Option<Migrat
     }
     if let Some(import) = catalog.kafka_import.iter().find(|import| import.change == id) {
         let kafka = status.kafka.insert(Default::default());
-        (kafka.brokers, kafka.problems) = (import.source.brokers.clone(), import.problems.clone());
+        kafka.brokers.clone_from(&import.source.brokers);
+        for (name, what) in &import.problems {
+            match KafkaImport::group_in(name) {
+                Some(group) => kafka
+                    .late_groups
+                    .entry(group.to_owned())
+                    .or_insert_with(|| what.clone()),
+                None => kafka.problems.entry(name.clone()).or_insert_with(|| what.clone()),
+            };
+        }
+        for (name, copy) in &import.topics {
+            let skipped = catalog.kafka_import_history.describe_skipped(name);
+            kafka
+                .skipped
+                .extend(skipped.map(|offsets| (copy.source_name.clone(), offsets)));
+        }
         (kafka.topics, kafka.lag_seconds) = (import.topics.len() as u64, import.lag_seconds);
         kafka.verified_topics = import
             .topics

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::extract::Request;
 use client::wire::{Code, Planned, TopicMigrationRequest};
 use machine::log::codec::Codec;
-use machine::migration::model::topics::{TopicPage, TopicPageRequest};
+use machine::migration::model::topics::{Chunk, TopicPage, TopicPageRequest};
 use machine::migration::topics::TopicMigrationOptions;
 use machine::{Action, Body, Consistency, Feature, Right, TimeMs};
 
@@ -13,6 +13,7 @@ use super::remote::{announce, other_cluster, remote_error, update_source};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::error_sets::{READ, WRITE, problems};
+use crate::http::extract::parameter_bytes;
 use crate::limits::ROWS_BODY_BYTES_MAX;
 use crate::service::{Api, Written};
 
@@ -91,6 +92,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
 /// records also requires the permission to follow that topic.
 #[utoipa::path(
     post, path = "/v1/handover/topics", tag = "migrations", operation_id = "read_topic_page",
+    params(("sizes" = Option<bool>, Query, description = "Whether records have their produced sizes.", example = true)),
     request_body(content = Vec<u8>, description = "The offsets from which to read.", content_type = "application/octet-stream"),
     responses(
         (status = 200, description = "One page.", body = Vec<u8>, content_type = "application/octet-stream"),
@@ -98,6 +100,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     ),
 )]
 pub(crate) async fn page(api: Api, request: Request) -> Result<Vec<u8>, ApiError> {
+    let has_sizes = parameter_bytes(request.uri(), "sizes").is_some_and(|value| value == "true");
     let request = api.buffer_up_to(request, ROWS_BODY_BYTES_MAX, "a page request").await?;
     let requested = TopicPageRequest::from_bytes(&request.body)
         .map_err(|error| ApiError::malformed(format!("the page request cannot be decoded: {error}")))?;
@@ -106,5 +109,9 @@ pub(crate) async fn page(api: Api, request: Request) -> Result<Vec<u8>, ApiError
     for topic in requested.ends.keys() {
         api.require(&catalog, &principal, &Action::with(Right::Follow, topic))?;
     }
-    Ok(api.cluster.topic_page(requested).await?.to_bytes())
+    let mut page = api.cluster.topic_page(requested).await?;
+    if !has_sizes {
+        page.chunks.values_mut().for_each(Chunk::remove_sizes);
+    }
+    Ok(page.to_bytes())
 }

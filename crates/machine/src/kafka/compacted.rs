@@ -3,6 +3,9 @@
 //!
 //! A transaction's marker is a row too. Compaction stops at the first open transaction, deletes aborted records, and
 //! turns committed ones into ordinary records. It can then treat the marker like a tombstone.
+//!
+//! From level 5, a row starts with the record's part of the produced batch's size. The partition's digest omits that prefix,
+//! because a copy in a cluster at a lower level does not have it.
 
 use super::cleaning::Expiry;
 use super::model::state::Extent;
@@ -10,12 +13,15 @@ use super::newest::{Newest, RecordSummary};
 use super::rows::{Key, Kind, Page, key_in, number_in};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic, TransactionRole, aborted};
 use crate::log::codec::{Codec, Reader};
-use crate::migration::model::topics::CopiedRecord;
+use crate::migration::model::topics::{CopiedRecord, SizedRecord};
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Catalog, Feature, Offset, StateError, StateRead, TimeMs, variants};
+use crate::{Catalog, Feature, Offset, Row, StateError, StateRead, TimeMs, variants};
 
 /// The number of records that one entry compacts if it need not read those that they replace. It is frozen with level 4.
 const STEP_RECORDS: usize = 4000;
+
+/// The first byte of a row that has a size before its [`Stored`] record. No variant of that type may have this number.
+const SIZED: u8 = 3;
 
 /// The stored form of a record. The variant number is the format version.
 pub(super) enum Stored {
@@ -59,6 +65,33 @@ impl Stored {
     }
 }
 
+/// Splits a record's row into the produced size, if it has one, and the encoding of [`Stored`].
+pub(super) fn split_size(document: &[u8]) -> (Option<u64>, &[u8]) {
+    let mut reader = Reader::new(document);
+    match reader.byte() {
+        Ok(SIZED) if let Ok(bytes) = reader.varint() => (Some(bytes), &document[reader.at()..]),
+        Ok(_) | Err(_) => (None, document),
+    }
+}
+
+impl Record {
+    /// Returns the size of the key, the value and the headers.
+    #[must_use]
+    pub fn uncompressed_bytes(&self) -> u64 {
+        let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
+        let parts = headers.chain(&self.key).chain(&self.value);
+        parts.map(|part| part.len() as u64).sum()
+    }
+}
+
+impl SizedRecord {
+    /// Returns the record's part of [`Extent::bytes`].
+    fn counted_bytes(&self) -> u64 {
+        self.produced_bytes
+            .unwrap_or_else(|| self.copied.record.uncompressed_bytes())
+    }
+}
+
 impl Extent {
     /// Returns the partition's topic, or `None` if the topic has been deleted.
     fn topic<'c>(&self, catalog: &'c Catalog) -> Option<&'c Topic> {
@@ -73,18 +106,22 @@ impl Extent {
         let Some(topic) = self.topic(catalog) else {
             return true;
         };
-        if catalog.is_topic_frozen(&topic.name) {
-            return self.oldest.is_some_and(|(offset, _)| offset < self.start);
+        self.oldest.is_some_and(|(offset, _)| offset < self.start)
+            || !catalog.is_topic_frozen(&topic.name) && self.exceeded_limit(topic, now).is_some()
+    }
+
+    /// Returns the option of `topic` by which the oldest record is due for deletion, if there is one.
+    #[must_use]
+    pub fn exceeded_limit(&self, topic: &Topic, now: TimeMs) -> Option<Config> {
+        let (_, since) = self.oldest?;
+        if topic
+            .retention(Config::RETENTION_BYTES)
+            .is_some_and(|bytes| self.bytes > bytes)
+        {
+            return Some(Config::RETENTION_BYTES);
         }
-        self.oldest.is_some_and(|(offset, since)| {
-            offset < self.start
-                || topic
-                    .retention(Config::RETENTION_MS)
-                    .is_some_and(|ms| since.0.saturating_add(ms) <= now.0)
-                || topic
-                    .retention(Config::RETENTION_BYTES)
-                    .is_some_and(|bytes| self.bytes > bytes)
-        })
+        let age_ms = topic.retention(Config::RETENTION_MS)?;
+        (since.0.saturating_add(age_ms) <= now.0).then_some(Config::RETENTION_MS)
     }
 
     /// Returns whether the first uncompacted record is old enough to replace earlier records, and precedes every open
@@ -122,7 +159,8 @@ pub fn records(
         ..Page::STEP
     };
     let records = with_visibility(rows, stream, stored(rows, stream, from, page)?)?;
-    let visible = records.map(|(stored, is_visible)| (stored.offset, is_visible.then_some(stored.record)));
+    let visible =
+        records.map(|(SizedRecord { copied, .. }, is_visible)| (copied.offset, is_visible.then_some(copied.record)));
     Ok(visible.collect())
 }
 
@@ -132,19 +170,23 @@ pub(super) fn stored(
     stream: &str,
     from: Offset,
     page: Page,
-) -> Result<Vec<CopiedRecord>, StateError> {
+) -> Result<Vec<SizedRecord>, StateError> {
     let (start, end) = (record_key(stream, from), Kind::Record.key(&[stream.as_bytes(), &[1]]));
     // The records of one reader share an allocation.
     let (mut documents, mut found) = (Vec::new(), Vec::new());
     rows.scan(KAFKA_TABLE, &start, Some(&end), false, &mut |key, row| {
-        documents.extend_from_slice(&row.document);
-        found.push((Offset(number_in(&key[end.len()..])), documents.len()));
+        let (produced_bytes, document) = split_size(&row.document);
+        documents.extend_from_slice(document);
+        found.push((Offset(number_in(&key[end.len()..])), produced_bytes, documents.len()));
         found.len() < page.rows && documents.len() < page.bytes
     })?;
     let (mut reader, mut records) = (Reader::new(&documents), Vec::with_capacity(found.len()));
-    for (offset, end) in found {
+    for (offset, produced_bytes, end) in found {
         match Stored::decode(&mut reader) {
-            Ok(stored) if reader.at() == end => records.push(stored.at(offset)),
+            Ok(stored) if reader.at() == end => records.push(SizedRecord {
+                copied: stored.at(offset),
+                produced_bytes,
+            }),
             Ok(_) | Err(_) => {
                 return Err(StateError::Damaged(format!(
                     "record {offset} of {stream} cannot be decoded"
@@ -159,20 +201,23 @@ pub(super) fn stored(
 fn with_visibility(
     rows: &dyn StateRead,
     stream: &str,
-    records: Vec<CopiedRecord>,
-) -> Result<impl Iterator<Item = (CopiedRecord, bool)> + use<>, StateError> {
-    let mut transactional = records.iter().filter(|stored| stored.role != TransactionRole::None);
+    records: Vec<SizedRecord>,
+) -> Result<impl Iterator<Item = (SizedRecord, bool)> + use<>, StateError> {
+    let mut transactional = records
+        .iter()
+        .filter(|sized| sized.copied.role != TransactionRole::None);
     let aborted = match (transactional.next(), records.last()) {
-        (Some(first), Some(last)) => aborted(rows, stream, first.offset..Offset(last.offset.0 + 1))?,
+        (Some(first), Some(last)) => aborted(rows, stream, first.copied.offset..Offset(last.copied.offset.0 + 1))?,
         (None, _) | (_, None) => Vec::new(),
     };
-    Ok(records.into_iter().map(move |stored| {
+    Ok(records.into_iter().map(move |sized| {
+        let stored = &sized.copied;
         let is_visible = match stored.role {
             TransactionRole::None => true,
             TransactionRole::Data { producer } => !aborted.iter().any(|it| it.contains(producer, stored.offset)),
             TransactionRole::Marker { .. } => false,
         };
-        (stored, is_visible)
+        (sized, is_visible)
     }))
 }
 
@@ -180,32 +225,22 @@ fn record_key(stream: &str, offset: Offset) -> Key {
     key_in(stream, Kind::Record, &offset.0.to_be_bytes())
 }
 
-fn bytes_of(record: &Record) -> u64 {
-    let headers = record
-        .headers
-        .iter()
-        .flat_map(|(name, value)| value.iter().chain([name]));
-    headers
-        .chain(&record.key)
-        .chain(&record.value)
-        .map(|part| part.len() as u64)
-        .sum()
-}
-
 impl ApplyContext<'_, '_> {
+    /// `batch_bytes` is the size of the records' batch, as the producer sent it.
     pub(super) fn append_records(
         &mut self,
         topic: &Topic,
         stream: &str,
         records: Vec<Record>,
         role: TransactionRole,
+        batch_bytes: Option<u64>,
     ) -> Result<Offset, OperationError> {
         if records.iter().any(|record| record.key.is_none()) {
             return Err(Code::INVALID_RECORD
                 .with_reason("a record in a compacted topic must have a key")
                 .into());
         }
-        Ok(self.append_own(topic, stream, records, role)?)
+        Ok(self.append_own(topic, stream, records, role, batch_bytes)?)
     }
 
     pub(super) fn append_marker_row(
@@ -214,7 +249,8 @@ impl ApplyContext<'_, '_> {
         stream: &str,
         role: TransactionRole,
     ) -> Result<(), StateError> {
-        self.append_own(topic, stream, vec![Record::default()], role).map(drop)
+        self.append_own(topic, stream, vec![Record::default()], role, None)
+            .map(drop)
     }
 
     fn append_own(
@@ -223,6 +259,7 @@ impl ApplyContext<'_, '_> {
         stream: &str,
         records: Vec<Record>,
         role: TransactionRole,
+        batch_bytes: Option<u64>,
     ) -> Result<Offset, StateError> {
         let base = self
             .machine
@@ -231,8 +268,15 @@ impl ApplyContext<'_, '_> {
             .get(stream)
             .map_or(Offset(0), |extent| extent.end);
         let (appended, end) = (self.machine.time(), Offset(base.0 + records.len() as u64));
+        let mut sizes = batch_bytes.map(|bytes| {
+            let uncompressed: Vec<u64> = records.iter().map(Record::uncompressed_bytes).collect();
+            SizedRecord::divide(bytes, &uncompressed).into_iter()
+        });
         let records = (base.0..).map(Offset).zip(records);
-        let records = records.map(|(offset, record)| Stored::new(appended, record, role).at(offset));
+        let records = records.map(|(offset, record)| SizedRecord {
+            copied: Stored::new(appended, record, role).at(offset),
+            produced_bytes: sizes.as_mut().and_then(Iterator::next),
+        });
         self.append_rows(topic, stream, records, end)?;
         Ok(base)
     }
@@ -242,15 +286,15 @@ impl ApplyContext<'_, '_> {
         &mut self,
         topic: &Topic,
         stream: &str,
-        records: impl IntoIterator<Item = CopiedRecord>,
+        records: impl IntoIterator<Item = SizedRecord>,
         end: Offset,
     ) -> Result<(), StateError> {
         let mut extent = self.extent_for_append(topic, stream);
         let mut times = Vec::new();
-        for stored in records {
-            if (extent.end..end).contains(&stored.offset) {
-                times.push((stored.offset, stored.record.time));
-                self.append_record(stream, &mut extent, stored)?;
+        for sized in records {
+            if (extent.end..end).contains(&sized.copied.offset) {
+                times.push((sized.copied.offset, sized.copied.record.time));
+                self.append_record(stream, &mut extent, sized)?;
             }
         }
         if self
@@ -276,24 +320,31 @@ impl ApplyContext<'_, '_> {
         })
     }
 
-    fn append_record(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
+    fn append_record(&mut self, stream: &str, extent: &mut Extent, sized: SizedRecord) -> Result<(), StateError> {
+        let stored = &sized.copied;
         let (offset, appended) = (stored.offset, stored.appended);
         let since = self.retention_start(appended, &stored.record);
         extent.oldest.get_or_insert((offset, since));
         extent.dirty.get_or_insert((offset, appended));
         extent.end = Offset(offset.0 + 1);
         self.track(stream, offset, stored.role)?;
-        self.insert(stream, extent, stored)
+        self.insert(stream, extent, sized)
     }
 
-    fn insert(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
-        extent.bytes += bytes_of(&stored.record);
-        let (offset, row) = (
-            stored.offset,
-            self.row_of(&Stored::new(stored.appended, stored.record, stored.role)),
-        );
+    fn insert(&mut self, stream: &str, extent: &mut Extent, sized: SizedRecord) -> Result<(), StateError> {
+        extent.bytes = extent.bytes.saturating_add(sized.counted_bytes());
+        let offset = sized.copied.offset;
+        let row = self.record_row(sized);
         self.toggle_in_digest(stream, offset, &row.document);
         self.write_known(&record_key(stream, offset), Some(row), None)
+    }
+
+    fn record_row(&mut self, SizedRecord { copied, produced_bytes }: SizedRecord) -> Row {
+        let stored = Stored::new(copied.appended, copied.record, copied.role);
+        match produced_bytes {
+            Some(bytes) => self.row_of(&((SIZED, bytes), stored)),
+            None => self.row_of(&stored),
+        }
     }
 
     /// Compacts one batch of the records before the offset `before` that are old enough.
@@ -328,14 +379,15 @@ impl ApplyContext<'_, '_> {
             return Ok(used);
         };
         let (first_open, rows) = (self.machine.kafka.first_open(stream), &*self.world.txn);
-        for (stored, is_visible) in with_visibility(rows, stream, stored(rows, stream, from, page)?)? {
+        for (sized, is_visible) in with_visibility(rows, stream, stored(rows, stream, from, page)?)? {
+            let stored = &sized.copied;
             let (offset, appended) = (stored.offset, stored.appended);
             extent.dirty = Some((offset, appended));
             if !is_due(offset, &extent) || first_open.is_some_and(|first| first <= offset) {
                 break;
             }
-            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&stored.record) as usize);
-            self.compact_record(stream, &mut extent, stored, is_visible)?;
+            (used.rows, used.bytes) = (used.rows + 1, used.bytes + stored.record.uncompressed_bytes() as usize);
+            self.compact_record(stream, &mut extent, sized, is_visible)?;
             extent.dirty = Some((Offset(offset.0 + 1), appended));
         }
         self.save_cleaned(stream, extent).and(Ok(used))
@@ -345,31 +397,25 @@ impl ApplyContext<'_, '_> {
         &mut self,
         stream: &str,
         extent: &mut Extent,
-        stored: CopiedRecord,
+        mut sized: SizedRecord,
         is_visible: bool,
     ) -> Result<(), StateError> {
-        let (offset, expires) = (stored.offset, stored.record.value.is_none());
-        let key = self.newest_key(stream, &stored.record)?;
-        if let TransactionRole::Data { .. } = stored.role {
+        let (offset, expires) = (sized.copied.offset, sized.copied.record.value.is_none());
+        let key = self.newest_key(stream, &sized.copied.record)?;
+        if let TransactionRole::Data { .. } = std::mem::replace(&mut sized.copied.role, TransactionRole::None) {
             self.remove(stream, extent, offset)?;
             if !is_visible {
                 return Ok(());
             }
-            let role = TransactionRole::None;
-            self.insert(stream, extent, CopiedRecord { role, ..stored.clone() })?;
+            self.insert(stream, extent, sized.clone())?;
         }
         if is_visible {
             if let Some(older) = self.get(&key)? {
                 self.remove_replaced(stream, extent, older)?;
             }
             let summary = self.machine.catalog.has(Feature::RecordSummaries).then(|| {
-                let bytes = bytes_of(&stored.record);
-                RecordSummary::of(
-                    &record_key(stream, offset),
-                    offset,
-                    &self.row_of(&Stored::new(stored.appended, stored.record, TransactionRole::None)),
-                    bytes,
-                )
+                let bytes = sized.counted_bytes();
+                RecordSummary::of(&record_key(stream, offset), offset, &self.record_row(sized), bytes)
             });
             self.put(&key, &Newest { offset, summary })?;
         }
@@ -390,20 +436,20 @@ impl ApplyContext<'_, '_> {
             return Ok(used);
         };
         let from = extent.oldest.map_or(extent.end, |(offset, _)| offset);
-        for CopiedRecord {
-            offset,
-            appended,
-            record,
-            ..
-        } in stored(&*self.world.txn, stream, from, page)?
-        {
+        for sized in stored(&*self.world.txn, stream, from, page)? {
+            let CopiedRecord {
+                offset,
+                appended,
+                record,
+                ..
+            } = sized.copied;
             extent.oldest = Some((offset, self.retention_start(appended, &record)));
             if !extent.needs_trim(&self.machine.catalog, self.machine.time()) {
                 break;
             }
             self.remove(stream, &mut extent, offset)?;
             extent.start = extent.start.max(Offset(offset.0 + 1));
-            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&record) as usize);
+            (used.rows, used.bytes) = (used.rows + 1, used.bytes + record.uncompressed_bytes() as usize);
         }
         self.save_cleaned(stream, extent).and(Ok(used))
     }
@@ -455,10 +501,12 @@ impl ApplyContext<'_, '_> {
         let Some(row) = self.world.txn.get(KAFKA_TABLE, &key)? else {
             return Ok(None);
         };
-        let record = decode::<Stored>(&key, &row.document)?.at(offset).record;
+        let (produced_bytes, document) = split_size(&row.document);
+        let copied = decode::<Stored>(&key, document)?.at(offset);
+        let sized = SizedRecord { copied, produced_bytes };
         self.toggle_in_digest(stream, offset, &row.document);
-        extent.bytes = extent.bytes.saturating_sub(bytes_of(&record));
-        self.delete(&key).and(Ok(Some(record)))
+        extent.bytes = extent.bytes.saturating_sub(sized.counted_bytes());
+        self.delete(&key).and(Ok(Some(sized.copied.record)))
     }
 
     /// Returns the time from which `retention.ms` counts for a record.
@@ -478,12 +526,14 @@ impl ApplyContext<'_, '_> {
     /// empty and its topic has been deleted.
     fn save_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
         if let Some((from, _)) = extent.oldest {
-            let first = stored(&*self.world.txn, stream, from, Page::ONE)?.pop();
+            let first = stored(&*self.world.txn, stream, from, Page::ONE)?
+                .pop()
+                .map(|sized| sized.copied);
             extent.oldest = first.map(|first| (first.offset, self.retention_start(first.appended, &first.record)));
         }
         if let Some((from, _)) = extent.dirty {
             let first = stored(&*self.world.txn, stream, from, Page::ONE)?.pop();
-            extent.dirty = first.map(|first| (first.offset, first.appended));
+            extent.dirty = first.map(|first| (first.copied.offset, first.copied.appended));
         }
         if extent.oldest.is_none() && extent.topic(&self.machine.catalog).is_none() {
             self.machine.kafka.extents.remove(stream);

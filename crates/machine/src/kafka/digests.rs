@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::compacted::Stored;
+use super::compacted::{Stored, split_size};
 use super::model::state::PartitionDigest;
 use super::rows::{Kind, Page, number_in};
 use super::{ApplyContext, State};
@@ -39,7 +39,7 @@ impl ApplyContext<'_, '_> {
     /// Adds a stored record to the digest, or removes it if the digest includes it. The digest is saved with the
     /// extent.
     pub(super) fn toggle_in_digest(&mut self, stream: &str, offset: Offset, row: &[u8]) {
-        self.toggle_hash(stream, offset, xxh3_128_with_seed(row, offset.0));
+        self.toggle_hash(stream, offset, xxh3_128_with_seed(split_size(row).1, offset.0));
     }
 
     pub(super) fn toggle_hash(&mut self, stream: &str, offset: Offset, hash: u128) {
@@ -68,8 +68,9 @@ impl ApplyContext<'_, '_> {
                 digest.backfill_from = Some(Offset(offset));
                 return false;
             }
-            digest.hash ^= xxh3_128_with_seed(&row.document, offset);
-            let stored = Stored::from_bytes(&row.document).map(|stored| stored.at(Offset(offset)));
+            let (_, document) = split_size(&row.document);
+            digest.hash ^= xxh3_128_with_seed(document, offset);
+            let stored = Stored::from_bytes(document).map(|stored| stored.at(Offset(offset)));
             times.extend(stored.map(|stored| (stored.offset, stored.record.time)));
             (rows, bytes) = (rows + 1, bytes + row.document.len());
             true

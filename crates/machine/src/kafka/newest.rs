@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::compacted::split_size;
 use super::rows::{Key, Kind, key_in};
 use super::{ApplyContext, Record};
 use crate::log::codec::{Codec, Error, Reader};
@@ -38,7 +39,7 @@ impl RecordSummary {
             row_hash: RowHash::of(KAFKA_TABLE, key, row).number(),
             shape: row.shape,
             row_bytes: row.document.len() as u64,
-            hash: xxh3_128_with_seed(&row.document, offset.0),
+            hash: xxh3_128_with_seed(split_size(&row.document).1, offset.0),
             bytes,
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{ApplyContext, Code, KafkaError, OperationError, Produce, ProducePayload, Source, TransactionRole};
+use super::{ApplyContext, Code, KafkaError, OperationError, Produce, ProducePayload, Source, Topic, TransactionRole};
 use crate::command::fuel_budget::Proposer;
 use crate::log::codec::put_bytes;
 use crate::{Action, Caller, Offset, Right, StateError};
@@ -67,14 +67,7 @@ impl ApplyContext<'_, '_> {
                     let rest = rest.ok_or(Code::OUT_OF_ORDER_SEQUENCE_NUMBER)?;
                     entry.run_commands(caller, application, rest, done, sequenced)
                 }
-                (Source::Plain(topic), ProducePayload::Records { records }) if topic.is_compacted() => {
-                    entry.append_records(topic, &stream, records, role)
-                }
-                (Source::Plain(topic), ProducePayload::Batch { bytes, .. }) if !topic.is_compacted() => {
-                    let base = entry.append_batch(&stream, count, bytes, role)?;
-                    entry.record_append_time(topic, &stream, base)?;
-                    Ok(base)
-                }
+                (Source::Plain(topic), load) => entry.append_to_topic(topic, &stream, load, role),
                 // The topic's type has changed since the node decoded the request. This error makes the client retry.
                 _ => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
             }
@@ -86,6 +79,27 @@ impl ApplyContext<'_, '_> {
         };
         self.machine.mark_topic_modified(&topic);
         Ok(base.0)
+    }
+
+    fn append_to_topic(
+        &mut self,
+        topic: &Topic,
+        stream: &str,
+        load: ProducePayload,
+        role: TransactionRole,
+    ) -> Result<Offset, OperationError> {
+        match load {
+            ProducePayload::Records { records } if topic.is_compacted() => {
+                self.append_records(topic, stream, records, role, None)
+            }
+            ProducePayload::Batch { count, bytes } if !topic.is_compacted() => {
+                let base = self.append_batch(stream, count, bytes, role)?;
+                self.record_append_time(topic, stream, base)?;
+                Ok(base)
+            }
+            // As above, the client retries.
+            _ => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
+        }
     }
 
     fn require_writable(&self, caller: Option<&Caller>, topic: &str) -> Result<(), KafkaError> {

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::kafka_import::{
-    ImportAppend, ImportKafka, ImportStep, ImportSwitch, KafkaImport, KafkaSource, TopicDefinition,
+    ImportAppend, ImportHistory, ImportKafka, ImportStep, ImportSwitch, KafkaImport, KafkaSource, TopicDefinition,
 };
 use super::model::topics::{TOPICS, TopicOrigin, TopicUpdate};
 use super::{settle, topics};
 use crate::{
-    Catalog, ChangeEventKind, ChangeId, ChangeStep, ClusterId, Decision, Index, Machine, Offset, PlanMigration, Stage,
-    Step, Stop, TimeMs, World, limits, refused,
+    Catalog, ChangeEventKind, ChangeId, ChangeStep, ClusterId, Decision, Feature, Index, Machine, Offset,
+    PlanMigration, Stage, Step, Stop, TimeMs, World, limits, refused,
 };
 
 /// The default rate limit, in records per second, which no cluster reaches.
@@ -149,6 +149,13 @@ impl Machine {
             }
             ImportKafka::Step { .. } => Ok(stale()),
             ImportKafka::Switch { switch } => self.switch_import(index, switch, world),
+            ImportKafka::SwitchWithCommits { switch, commits } => {
+                let decision = self.switch_import(index, switch, world)?;
+                if matches!(decision, Decision::Done { .. }) {
+                    self.catalog_mut().kafka_import_history.commits = Some(commits);
+                }
+                Ok(decision)
+            }
         }
     }
 
@@ -246,6 +253,7 @@ impl Machine {
         let at = (index, self.position.time);
         let change = topics::begin(self.catalog_mut(), at, plan, import.history(), BTreeSet::new());
         *self.catalog_mut().kafka_import = Some(import);
+        *self.catalog_mut().kafka_import_history = ImportHistory::default();
         Ok(Decision::Planned(change))
     }
 
@@ -336,6 +344,9 @@ impl Machine {
     }
 
     fn append_imports(&mut self, index: Index, appends: Vec<ImportAppend>, world: &mut World<'_>) -> Result<(), Stop> {
+        if self.catalog.has(Feature::SparseImports) {
+            appends.iter().for_each(|append| self.record_skipped_offsets(append));
+        }
         self.update_import(|import| {
             for append in appends.iter().filter(|append| append.invalidates) {
                 if let Some(topic) = import.topics.get_mut(&append.topic)

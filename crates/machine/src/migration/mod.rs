@@ -112,6 +112,7 @@ pub(super) fn perform_step(
         }
         // Only a migration from Kafka switches, which these two steps require.
         Step::Finalize => {
+            catalog.kafka_import_history.commits = None;
             lifecycle::end(catalog, id, Stage::Finalized);
             Ok(ChangeEventKind::MigrationFinalized)
         }

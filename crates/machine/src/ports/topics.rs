@@ -1,13 +1,13 @@
 //! The additional read interface that Kafka clients need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
-use crate::kafka::{Aborted, ProducerPage, ProducerQuery, Record, State, Transaction};
+use crate::kafka::{Aborted, ProducerPage, ProducerQuery, Record, State, Topic, Transaction};
 use crate::{Index, NodeId, Offset, TimeMs};
 
 /// Records in their stored form.
@@ -48,6 +48,10 @@ pub trait Topics: Send + Sync {
     /// Waits until the last stable offset or the end of a compacted partition differs from `seen`.
     fn compacted_beyond(&self, _stream: String, _seen: [Offset; 2]) -> Pending<'_, ()> {
         Box::pin(std::future::pending())
+    }
+    /// Returns the start offsets to which retention would move the uncompacted partitions of `topics` at `now`, by stream.
+    fn retention_starts(&self, _topics: &[&Topic], _now: TimeMs) -> BTreeMap<String, Offset> {
+        BTreeMap::new()
     }
     /// Estimates the size of the records from `from` to the end of a stream.
     fn bytes_from(&self, stream: &str, from: Offset) -> u64;

@@ -1,12 +1,13 @@
 //! Implements [`Topics`] for the node. A partition is stored in a stream's segments, or in rows if it is compacted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use machine::kafka::{Aborted, ProducerPage, ProducerQuery, State, Transaction};
+use machine::kafka::{Aborted, ProducerPage, ProducerQuery, State, Topic, Transaction};
 use machine::{Fetched, Index, NodeId, Offset, Pending, Prefetch, ReadError, Role, TimeMs, Topics};
 
 use super::handle::Handle;
+use crate::streams::retention::partition_starts;
 
 impl Topics for Handle {
     fn state(&self) -> (Index, State) {
@@ -50,6 +51,11 @@ impl Topics for Handle {
 
     fn prefetch(&self, stream: &str, from: Offset) -> Option<Prefetch> {
         Some(self.tier.prefetch(&self.streams.remote_block(stream, from)?))
+    }
+
+    fn retention_starts(&self, topics: &[&Topic], now: TimeMs) -> BTreeMap<String, Offset> {
+        let spans = self.streams.spans();
+        partition_starts(topics.iter().copied(), &self.streams, &spans, &self.state().1, now.0)
     }
 
     fn bytes_from(&self, stream: &str, from: Offset) -> u64 {

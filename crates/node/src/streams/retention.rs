@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::{Environment, Instant};
-use machine::kafka::{Config, Topic, is_partition};
+use machine::kafka::{Config, State, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
@@ -66,7 +66,7 @@ impl Duty for Trims {
         let (spans, now_ms) = (self.streams.spans(), view.log_time.0);
         // Read the append times after the spans, so that they cover every record in the spans. The summary in the
         // leader's view may be older.
-        let append_times = self.applied_state.kafka().1.append_times;
+        let (_, state) = self.applied_state.kafka();
         let expired = retention.age.map(|age| self.expiry.poll(age, view)).unwrap_or_default();
         let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
         let mut starts: BTreeMap<String, Offset> = of_events
@@ -76,19 +76,34 @@ impl Duty for Trims {
             })
             .collect();
         let topics = view.catalog().topics.values();
-        for topic in topics.filter(|topic| !view.catalog().is_topic_frozen(&topic.name)) {
-            let start = |stream: String| {
-                let extent = spans.get(&stream)?;
-                let near = |time| self.streams.near(&stream, time);
-                let appended_since = |time| append_times.get(&stream)?.first_since(time);
-                let start = partition_start(topic, extent, now_ms, near, appended_since)?;
-                Some((stream, start))
-            };
-            starts.extend(topic.streams().filter_map(start));
-        }
+        let topics = topics.filter(|topic| !view.catalog().is_topic_frozen(&topic.name));
+        starts.extend(partition_starts(topics, &self.streams, &spans, &state, now_ms));
         let what = format!("trimming streams to their retention limits: {starts:?}");
         (!starts.is_empty()).then(|| Due::new(Body::TrimStreams(TrimStreams { starts }), what))
     }
+}
+
+/// Returns the new start offsets of the partitions in which retention deletes records, by stream. `state` must have been read
+/// after `spans`.
+pub(crate) fn partition_starts<'t>(
+    topics: impl Iterator<Item = &'t Topic>,
+    streams: &StreamReader,
+    spans: &BTreeMap<String, StreamSpan>,
+    state: &State,
+    now_ms: u64,
+) -> BTreeMap<String, Offset> {
+    let mut starts = BTreeMap::new();
+    for topic in topics {
+        let start = |stream: String| {
+            let extent = spans.get(&stream)?;
+            let near = |time| streams.near(&stream, time);
+            let appended_since = |time| state.append_times.get(&stream)?.first_since(time);
+            let start = partition_start(topic, extent, now_ms, near, appended_since)?;
+            Some((stream, start))
+        };
+        starts.extend(topic.streams().filter_map(start));
+    }
+    starts
 }
 
 /// Returns a partition's new start offset, if its topic's retention deletes records.

@@ -10,7 +10,7 @@ use std::iter;
 use bytes::Bytes;
 use machine::{EVENT_VERSION_FIRST, Event, EventView, Offset, TimeMs};
 pub use record_batch::HEADER_BYTES;
-use record_batch::{Error, Record, RecordHeaders, VERSION_HEADER, put_record};
+use record_batch::{Error, Gap, Record, RecordHeaders, VERSION_HEADER, put_record};
 
 const TRUNCATED: Error = "batch is truncated";
 
@@ -25,7 +25,7 @@ pub struct Header {
     pub time: TimeMs,
     /// Maximum timestamp of the events.
     pub time_max: TimeMs,
-    /// Number of events.
+    /// Number of events, or of the offsets in a [`Gap`].
     pub count: u32,
     /// Size of the whole batch, in bytes.
     pub bytes: usize,
@@ -94,7 +94,7 @@ pub fn header(bytes: &[u8]) -> Result<Header, Error> {
     validate(&record_batch::Header::parse(bytes)?)
 }
 
-/// Checks that a batch can belong to a stream: it has consecutive offsets and known attributes, and is not empty.
+/// Checks that a batch can belong to a stream: it has known attributes, and is a gap or has a record at each offset.
 #[inline]
 fn validate(stored: &record_batch::Header) -> Result<Header, Error> {
     let base = u64::try_from(stored.base_offset).map_err(|_| "batch offset is negative")?;
@@ -102,10 +102,11 @@ fn validate(stored: &record_batch::Header) -> Result<Header, Error> {
     if stored.has_unknown_attributes() {
         return Err("batch has unsupported attributes");
     }
-    if stored.count <= 0 || stored.count - 1 != stored.last_offset_delta {
+    let is_dense = stored.count > 0 && stored.count - 1 == stored.last_offset_delta;
+    if !is_dense && Gap::of(stored).is_none() {
         return Err("batch count does not match its last offset");
     }
-    let count = stored.count as u32;
+    let count = stored.last_offset_delta as u32 + 1;
     Ok(Header {
         base: Offset(base),
         next: Offset(base + u64::from(count)),

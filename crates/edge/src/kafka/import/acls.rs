@@ -8,6 +8,7 @@ use machine::kafka::Code;
 use machine::{Access, AclOperation, AclResource, Catalog, Holder};
 
 use super::connection::accept;
+use super::principals;
 use super::source::Source;
 
 /// The error of a cluster that has no authorizer, and therefore no ACLs.
@@ -18,6 +19,7 @@ pub(super) async fn read(
     source: &mut Source,
     catalog: &Catalog,
     is_requested: bool,
+    mapping: &principals::Mapping,
     report: &mut KafkaMigrationReport,
 ) -> Vec<(Holder, machine::Acl)> {
     let response = source
@@ -30,7 +32,7 @@ pub(super) async fn read(
             accept(it.outcome.code).map(|()| it.resources)
         }
     });
-    let all: Vec<Acl> = resources
+    let mut all: Vec<Acl> = resources
         .iter()
         .flatten()
         .flat_map(|(resource, entries)| {
@@ -41,6 +43,7 @@ pub(super) async fn read(
         })
         .collect();
     if !is_requested {
+        mapping.apply(&mut [], report);
         report.warnings.extend(all.first().map(|_| {
             (
                 "acls".to_owned(),
@@ -54,6 +57,7 @@ pub(super) async fn read(
             .err()
             .map(|error| ("acls".to_owned(), format!("they cannot be read: {error}"))),
     );
+    mapping.apply(&mut all, report);
     // The switch deletes the copies that it does not open.
     let mut own = catalog.topic_names();
     own.retain(|name| catalog.maintained_copy(name).is_none());
@@ -68,6 +72,7 @@ pub(super) async fn read(
             "this cluster does not enforce them before `seachange access require`".to_owned(),
         );
     }
+    mapping.report_subjects(&accepted, &catalog.cluster.access, report);
     report.acls = accepted.len() as u64;
     accepted
 }

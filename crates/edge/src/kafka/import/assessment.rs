@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::wire::KafkaMigrationReport;
+use environment::Instant;
 use kafka::messages::ListTransactions;
-use machine::migration::model::kafka_import::{ImportSwitch, KafkaImport, KafkaSource};
-use machine::{Catalog, Offset, TimeMs};
+use machine::migration::model::kafka_import::{ImportKafka, ImportSwitch, KafkaImport, KafkaSource};
+use machine::{Catalog, Feature};
 
 use super::connection::accept;
 use super::copies::Copies;
@@ -14,7 +15,7 @@ use super::decode::{self, Budget, Position};
 use super::inventory::Inventory;
 use super::partition::Partition;
 use super::source::Source;
-use super::{acls, groups};
+use super::{acls, brokers, groups, principals, retention};
 use crate::service::Api;
 
 const SAMPLE_BYTES: i32 = 256 << 10;
@@ -24,19 +25,22 @@ pub(super) async fn of_plan(
     api: &Api,
     mut source: Source,
     planned: &KafkaSource,
+    mapping: &principals::Mapping,
     catalog: &Catalog,
 ) -> Result<KafkaMigrationReport, String> {
     let mut inventory = Inventory::read(&mut source, planned, catalog).await?;
     sample(api, &mut source, catalog, &mut inventory).await;
     let mut report = into_report(inventory);
     groups::read(api, &mut source, catalog, &mut report).await?;
-    acls::read(&mut source, catalog, planned.copies_acls, &mut report).await;
+    acls::read(&mut source, catalog, planned.copies_acls, mapping, &mut report).await;
+    brokers::compare_settings(&mut source, catalog, &mut report).await;
+    report.source_bytes = brokers::stored_bytes(&mut source, &report.topics).await;
     // The source's clients can run until the switch.
     report.blockers.clear();
     Ok(report)
 }
 
-/// Decodes the first records of each partition, which are the most likely to have gaps or an old format.
+/// Decodes the first records of each partition, which are the most likely to have an old format.
 async fn sample(api: &Api, source: &mut Source, catalog: &Catalog, inventory: &mut Inventory) {
     let deadline = api.environment.clock.now() + SAMPLING_TIME_MAX;
     for (name, definition) in &inventory.topics {
@@ -60,12 +64,7 @@ async fn sample(api: &Api, source: &mut Source, catalog: &Catalog, inventory: &m
                 let Some((_, from, fetched)) = source.fetch(Vec::from_iter(position), SAMPLE_BYTES).await.pop() else {
                     return Ok(());
                 };
-                let at = Position {
-                    from,
-                    end: Offset(0),
-                    is_compacted,
-                    time: TimeMs(0),
-                };
+                let at = Position::new(catalog, from, is_compacted);
                 api.workers
                     .run(move || decode::chunk(fetched?, at, &mut Budget::new(u64::MAX)).map(drop))
                     .await
@@ -97,44 +96,34 @@ pub(super) async fn of_switch(
     api: &Api,
     catalog: &Catalog,
     import: &KafkaImport,
-) -> Result<(KafkaMigrationReport, ImportSwitch), String> {
+    mapping: &principals::Mapping,
+) -> Result<(KafkaMigrationReport, ImportKafka), String> {
     let topics = api.topics.clone().ok_or("this node cannot read topics")?;
-    let mut copies = Copies::new(api, topics, Source::open(api, &import.source).await?);
+    let mut copies = Copies::new(api, topics.clone(), Source::open(api, &import.source).await?);
     let mut inventory = Inventory::read(&mut copies.source, &import.source, catalog).await?;
     inventory.problems.extend(import.problems.clone());
-    let outdated = inventory
-        .undefined(catalog)
-        .map(|(_, it)| &it.source_name)
-        .filter(|name| !inventory.problems.contains_key(*name));
-    inventory.report.blockers = outdated
-        .map(|name| {
-            (
-                format!("topic:{name}"),
-                "its partitions or configs have not been copied yet".to_owned(),
-            )
-        })
-        .collect();
+    inventory.report.blockers = outdated_topics(&inventory, catalog);
     copies.track(catalog, import, &inventory.problems);
     copies.observe().await;
     // Otherwise, more than the last batches would have to be compared.
     let is_recorded = copies.partitions.values().all(|it| it.verified == it.local.end);
     let now = api.environment.clock.now();
-    while is_recorded && copies.partitions.values().all(|it| it.transient_error().is_none()) && copies.verify().await {
-        inventory.problems.extend(
-            copies
-                .partitions
-                .iter()
-                .filter_map(|((topic, _), it)| Some((topic.clone(), it.problem(now)?))),
-        );
-        copies
-            .partitions
-            .retain(|(topic, _), _| !inventory.problems.contains_key(topic));
+    if is_recorded {
+        compare_ends(&mut copies, &mut inventory.problems, now).await;
     }
     let abandoned = inventory.problems.keys().cloned().collect();
     let mut report = into_report(inventory);
     list_transactions(&mut copies.source, &mut report).await?;
     let offsets = groups::read(api, &mut copies.source, catalog, &mut report).await?;
-    let acls = acls::read(&mut copies.source, catalog, import.source.copies_acls, &mut report).await;
+    let acls = acls::read(
+        &mut copies.source,
+        catalog,
+        import.source.copies_acls,
+        mapping,
+        &mut report,
+    )
+    .await;
+    brokers::compare_settings(&mut copies.source, catalog, &mut report).await;
     // The end offsets are read last, so that they cover the groups' offsets.
     copies.observe().await;
     let mut ends = BTreeMap::<_, Vec<_>>::new();
@@ -149,17 +138,49 @@ pub(super) async fn of_switch(
             .or_default()
             .push(partition.local.end);
     }
-    Ok((
-        report,
-        ImportSwitch {
-            change: import.change,
-            source: import.source.clone(),
-            ends,
-            abandoned,
-            offsets,
-            acls,
-        },
-    ))
+    // The task may have skipped offsets in the meantime.
+    retention::report_skipped(&api.cluster.catalog(), &mut report);
+    retention::report_deletions(&*topics, catalog, api.now().log, &mut report);
+    let switch = ImportSwitch {
+        change: import.change,
+        source: import.source.clone(),
+        ends,
+        abandoned,
+        offsets: offsets.copied,
+        acls,
+    };
+    let entry = match offsets.commits.filter(|_| catalog.has(Feature::SparseImports)) {
+        Some(commits) => ImportKafka::SwitchWithCommits { switch, commits },
+        None => ImportKafka::Switch { switch },
+    };
+    Ok((report, entry))
+}
+
+/// Returns a blocker for each topic whose definition has changed at the source.
+fn outdated_topics(inventory: &Inventory, catalog: &Catalog) -> BTreeMap<String, String> {
+    let names = inventory
+        .undefined(catalog)
+        .map(|(_, definition)| &definition.source_name);
+    let outdated = names.filter(|name| !inventory.problems.contains_key(*name));
+    let reason = "its partitions or configs have not been copied yet";
+    outdated
+        .map(|name| (format!("topic:{name}"), reason.to_owned()))
+        .collect()
+}
+
+/// Compares the last records of the copies with the source, and moves the topics that differ to `problems`.
+async fn compare_ends(copies: &mut Copies, problems: &mut BTreeMap<String, String>, now: Instant) {
+    while copies
+        .partitions
+        .values()
+        .all(|partition| partition.transient_error().is_none())
+        && copies.verify().await
+    {
+        let partitions = copies.partitions.iter();
+        problems
+            .extend(partitions.filter_map(|((topic, _), partition)| Some((topic.clone(), partition.problem(now)?))));
+        copies.partitions.retain(|(topic, _), _| !problems.contains_key(topic));
+    }
 }
 
 fn blocker(partition: &Partition, has_compared: bool) -> Option<String> {

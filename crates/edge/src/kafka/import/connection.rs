@@ -16,18 +16,19 @@ const PROTOCOL_HINT: &str =
     "If the listener requires TLS, a client certificate or SASL, configure that in each node's --kafka-source-file";
 
 /// The only requests that can be sent to the source, with the versions whose fields the callers set. None of them writes.
-const READS: [(i16, RangeInclusive<i16>); 13] = [
+const READS: [(i16, RangeInclusive<i16>); 14] = [
     (Fetch::API.key, 4..=11),
     (ListOffsets::API.key, 2..=3),
     (Metadata::API.key, 2..=12),
     (OffsetFetch::API.key, 2..=7),
     (FindCoordinator::API.key, 0..=2),
     (DescribeGroups::API.key, 0..=4),
-    (ListGroups::API.key, 0..=4),
+    (ListGroups::API.key, 0..=5),
     (SaslHandshake::API.key, 1..=1),
     (SaslAuthenticate::API.key, 0..=1),
     (DescribeAcls::API.key, 1..=2),
     (DescribeConfigs::API.key, 1..=2),
+    (DescribeLogDirs::API.key, 0..=2),
     (DescribeCluster::API.key, 0..=0),
     (ListTransactions::API.key, 0..=0),
 ];

@@ -19,6 +19,8 @@ use crate::service::Api;
 const FETCHED_PARTITIONS_MAX: usize = 256;
 /// The size of a fetch from compacted partitions, whose entries hold decompressed records.
 const COMPACTED_FETCH_BYTES: u64 = 512 << 10;
+/// The smallest read of a copy. Its placeholders make it larger than the source's response.
+const COMPARED_BYTES_MIN: usize = 4 << 10;
 
 pub(super) struct Copies {
     api: Api,
@@ -63,7 +65,7 @@ impl Copies {
                     .remove(&key)
                     .filter(|it| it.topic.1 == topic.id)
                     .unwrap_or_else(|| Partition::new(topic, copy, number));
-                partition.configure(topic, copy);
+                partition.configure(catalog, topic, copy);
                 partition.local = self.topics.extent(&partition.stream);
                 self.partitions.insert(key, partition);
             }
@@ -127,7 +129,7 @@ impl Copies {
     }
 
     /// Returns the contents of the next entry, and its number of records.
-    pub async fn read(&mut self) -> (Vec<ImportAppend>, u64) {
+    pub async fn read(&mut self, catalog: &Catalog) -> (Vec<ImportAppend>, u64) {
         let mut appends: Vec<_> = self.partitions.values_mut().filter_map(Partition::trim).collect();
         if !appends.is_empty() {
             return (appends, 0);
@@ -138,12 +140,9 @@ impl Copies {
             let Some(partition) = self.partitions.get_mut(&key) else {
                 continue;
             };
-            let at = Position {
-                from,
-                end: partition.local.end,
-                is_compacted: partition.is_compacted,
-                time: self.api.now().log,
-            };
+            let mut at = Position::new(catalog, from, partition.is_compacted);
+            at.end = partition.local.end;
+            at.time = self.api.now().log;
             // A new leader can also send an empty response, so that counts as a gap only if it persists.
             let is_premature =
                 fetched.as_ref().is_ok_and(|it| it.batches.is_empty()) && partition.problem(now).is_none();
@@ -214,12 +213,13 @@ async fn compare(
     theirs: FetchedPartition,
 ) -> Result<Offset, Failure> {
     if !partition.is_compacted {
-        let Fetched::Batches(ours) = read_copy(topics, &partition.stream, from, theirs.batches.len()).await? else {
+        let bytes_max = theirs.batches.len().max(COMPARED_BYTES_MIN);
+        let Fetched::Batches(ours) = read_copy(topics, &partition.stream, from, bytes_max).await? else {
             return Ok(from);
         };
         return api
             .workers
-            .run(move || compare_batches(theirs.batches, ours, from))
+            .run(move || compare_batches(theirs, ours, from))
             .await
             .map_err(Failure::Permanent);
     }

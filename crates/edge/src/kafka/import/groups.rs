@@ -2,40 +2,62 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use client::wire::KafkaMigrationReport;
 use kafka::messages::{
-    DescribeCluster, DescribeGroups, DescribedGroup, FindCoordinator, ListGroups, OffsetFetch, OffsetFetchResponse,
-    Subscription,
+    DescribeCluster, DescribeGroups, DescribedGroup, FindCoordinator, ListGroups, ListedGroup, OffsetFetch,
+    OffsetFetchResponse, Subscription,
 };
 use kafka::{Reader, Version, Wire};
 use machine::kafka::{Code, Committed};
 use machine::limits::TOPIC_OFFSETS_MAX;
-use machine::migration::model::kafka_import::GroupOffsets;
+use machine::migration::model::kafka_import::{GroupOffsets, SourceCommits};
 use machine::{AclOperation, Catalog, Offset};
 
 use super::connection::accept;
+use super::group_kinds::{self, GroupKind};
 use super::source::{Source, address_of};
 use crate::kafka::flat;
 use crate::service::Api;
 
-/// Returns the offsets in the topics of `report`, and adds the findings about groups to it.
-pub(super) async fn read(
-    api: &Api,
+/// A group of the source, as far as it concerns the copied topics.
+pub(super) struct SourceGroup {
+    pub kind: GroupKind,
+    /// Whether it has members that may consume a copied topic.
+    pub is_active: bool,
+    /// The copied topics to which its members are known to subscribe, by their source names.
+    pub subscribed: BTreeSet<String>,
+    /// Its offsets under the names of the copies, or the reason why they cannot be read now.
+    pub offsets: Result<Vec<Committed>, String>,
+}
+
+/// The result of [`read`].
+pub(super) struct Offsets {
+    /// The offsets to set or delete in this cluster.
+    pub copied: GroupOffsets,
+    /// All offsets in the copied topics, unless there are too many.
+    pub commits: Option<SourceCommits>,
+}
+
+/// Reads the listed groups and those in `known`, for the topics of `report`. Adds the groups that cannot be read to its losses.
+pub(super) async fn survey(
     source: &mut Source,
-    catalog: &Catalog,
+    known: &BTreeSet<String>,
     report: &mut KafkaMigrationReport,
-) -> Result<GroupOffsets, String> {
-    let mut states = list(source, report).await?;
+) -> Result<BTreeMap<String, SourceGroup>, String> {
+    let mut listed = list(source, report).await?;
     // A list omits a group whose coordinator is moving, so only that coordinator can say that its offsets are gone.
-    let copied = catalog
-        .running_kafka_import()
-        .map(|(.., import)| import.groups.clone())
-        .unwrap_or_default();
-    for name in &copied {
-        states.entry(name.clone()).or_default();
+    for name in known {
+        listed.entry(name.clone()).or_default();
     }
-    let mut found = GroupOffsets::new();
-    for (coordinator, names) in coordinators(source, states.keys().cloned().collect(), report).await? {
+    // The requests for consumer groups do not apply to other kinds.
+    for (name, group) in listed.extract_if(.., |_, group| !GroupKind::of(group).has_offsets()) {
+        report
+            .losses
+            .insert(format!("group:{name}"), group_kinds::unsupported(&group));
+    }
+    let mut groups = BTreeMap::new();
+    for (coordinator, names) in coordinators(source, listed.keys().cloned().collect(), report).await? {
         // The members are read first, because a consumer commits before it leaves.
         let requests = Vec::from_iter(names.iter().map(|name| DescribeGroups {
             groups: vec![name.clone()],
@@ -50,19 +72,54 @@ pub(super) async fn read(
         let fetched = source.call_all(&coordinator, &requests).await?;
         for ((name, mut described), fetched) in names.into_iter().zip(described).zip(fetched) {
             let described = described.groups.pop().ok_or("the source did not describe a group")?;
-            let finding = format!("group:{name}");
-            if is_active(&states[&name], &described, &fetched, &report.topics) {
-                report.blockers.insert(
-                    finding.clone(),
-                    "it has members at the source. Stop its consumers".to_owned(),
-                );
-            }
-            match accept(described.code).and_then(|()| offsets(&fetched, &report.topics)) {
-                Ok(offsets) => drop(found.insert(name, offsets)),
-                Err(reason) => drop(report.blockers.insert(finding, reason)),
-            }
+            // DescribeGroups knows only classic groups.
+            let code = Some(described.code).filter(|code| *code != Code::GROUP_ID_NOT_FOUND);
+            let group = SourceGroup {
+                kind: GroupKind::of(&listed[&name]),
+                is_active: is_active(&listed[&name].state, &described, &fetched, &report.topics),
+                subscribed: subscriptions(&described)
+                    .filter(|topic| report.topics.contains_key(topic))
+                    .collect(),
+                offsets: code
+                    .map_or(Ok(()), accept)
+                    .and_then(|()| offsets(&fetched, &report.topics)),
+            };
+            groups.insert(name, group);
         }
     }
+    Ok(groups)
+}
+
+/// Returns the offsets in the topics of `report`, and adds the findings about groups to it.
+pub(super) async fn read(
+    api: &Api,
+    source: &mut Source,
+    catalog: &Catalog,
+    report: &mut KafkaMigrationReport,
+) -> Result<Offsets, String> {
+    let copied = catalog
+        .running_kafka_import()
+        .map(|(.., import)| import.groups.clone())
+        .unwrap_or_default();
+    let mut found = GroupOffsets::new();
+    for (name, group) in survey(source, &copied, report).await? {
+        if group.is_active || group.offsets.as_ref().is_ok_and(|offsets| !offsets.is_empty()) {
+            let advice = group.kind.required_change(catalog);
+            report
+                .losses
+                .extend(advice.map(|advice| (format!("protocol:{name}"), advice.to_owned())));
+        }
+        let finding = format!("group:{name}");
+        if group.is_active {
+            let reason = "it has members at the source. Stop its consumers";
+            report.blockers.insert(finding.clone(), reason.to_owned());
+        }
+        match group.offsets {
+            Ok(offsets) => drop(found.insert(name, offsets)),
+            Err(reason) => drop(report.blockers.insert(finding, reason)),
+        }
+    }
+    let commits = commits_of(&found);
     let state = api.topics.as_ref().map(|topics| topics.state().1).unwrap_or_default();
     let targets: BTreeSet<String> = report.topics.values().cloned().collect();
     found.retain(|name, offsets| {
@@ -86,17 +143,22 @@ pub(super) async fn read(
         );
         found.clear();
     }
-    Ok(found)
+    Ok(Offsets { copied: found, commits })
 }
 
-/// Returns the state of each group. It is empty if the source does not report it.
-async fn list(source: &mut Source, report: &mut KafkaMigrationReport) -> Result<BTreeMap<String, String>, String> {
-    let mut states = BTreeMap::new();
+/// Returns `None` if there are more offsets than the catalog should hold.
+fn commits_of(offsets: &GroupOffsets) -> Option<SourceCommits> {
+    (offsets.values().map(Vec::len).sum::<usize>() <= TOPIC_OFFSETS_MAX).then(|| SourceCommits::of(offsets))
+}
+
+/// Returns the groups by name. An older source reports neither their states nor their types.
+async fn list(source: &mut Source, report: &mut KafkaMigrationReport) -> Result<BTreeMap<String, ListedGroup>, String> {
+    let mut groups = BTreeMap::new();
     if !source.supports::<ListGroups>() {
         report
             .losses
             .insert("groups".to_owned(), "the source does not support ListGroups".to_owned());
-        return Ok(states);
+        return Ok(groups);
     }
     if source.supports::<DescribeCluster>() {
         let cluster = source
@@ -127,9 +189,9 @@ async fn list(source: &mut Source, report: &mut KafkaMigrationReport) -> Result<
     for broker in source.brokers.clone().into_values() {
         let response = source.call(&broker, ListGroups::default()).await?;
         accept(response.code)?;
-        states.extend(response.groups.into_iter().map(|it| (it.group, it.state)));
+        groups.extend(response.groups.into_iter().map(|listed| (listed.group.clone(), listed)));
     }
-    Ok(states)
+    Ok(groups)
 }
 
 /// Returns the groups by the address of their coordinator.
@@ -169,16 +231,20 @@ fn is_active(
 ) -> bool {
     // DescribeGroups omits the members of the newer group protocols, and all subscriptions during a rebalance.
     let has_members = !described.members.is_empty() || !matches!(state, "" | "Empty" | "Dead");
-    let subscriptions = described
-        .members
-        .iter()
-        .flat_map(|it| Subscription::read(&mut Reader::new(it.subscription.clone()), Version::FIXED));
-    let used: Vec<String> = subscriptions
-        .flat_map(|it| it.topics)
+    let used: Vec<String> = subscriptions(described)
         .chain(fetched.topics.iter().map(|(name, _)| name.clone()))
         .collect();
     let is_unknown = used.is_empty() && matches!(&*described.protocol_type, "" | "consumer");
     has_members && (is_unknown || used.iter().any(|name| topics.contains_key(name)))
+}
+
+/// Returns the topics to which the members of a classic group subscribe.
+fn subscriptions(described: &DescribedGroup) -> impl Iterator<Item = String> {
+    let read = |subscription: &Bytes| Subscription::read(&mut Reader::new(subscription.clone()), Version::FIXED);
+    let members = described.members.iter();
+    members
+        .flat_map(move |member| read(&member.subscription))
+        .flat_map(|subscription| subscription.topics)
 }
 
 fn offsets(fetched: &OffsetFetchResponse, topics: &BTreeMap<String, String>) -> Result<Vec<Committed>, String> {

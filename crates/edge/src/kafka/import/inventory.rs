@@ -6,7 +6,7 @@ use client::wire::KafkaMigrationReport;
 use kafka::messages::{DescribeConfigs, DescribedConfig, Resource};
 use machine::kafka::{Code, Config};
 use machine::migration::model::kafka_import::{KafkaSource, TopicDefinition};
-use machine::{Catalog, limits};
+use machine::{Catalog, Feature, limits};
 
 use super::connection::accept;
 use super::partition::is_purged;
@@ -216,8 +216,17 @@ impl Inventory {
                 other.source_name
             ));
         }
-        let added = catalog
-            .imported_topic(target, &definition)?
+        let topic = catalog.imported_topic(target, &definition)?;
+        if topic.is_compacted()
+            && topic.retention(Config::RETENTION_BYTES).is_some()
+            && !catalog.has(Feature::ProducedBytes)
+        {
+            self.report.warnings.insert(
+                format!("config:{}:{}", definition.source_name, Config::RETENTION_BYTES.name),
+                "below cluster level 5, it counts a compacted topic's uncompressed bytes, and can delete more than Kafka".to_owned(),
+            );
+        }
+        let added = topic
             .partitions
             .saturating_sub(catalog.topics.get(target).map_or(0, |it| it.partitions));
         *free = free

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use client::wire::KafkaMigrationReport;
 use environment::BoxFuture;
 use machine::migration::model::kafka_import::KafkaImport;
-use machine::{ChangeId, Stage};
+use machine::{Catalog, ChangeId, Stage};
 
+use super::late_groups;
 use super::source::Source;
 use crate::codes::{self, ApiError};
 use crate::service::Api;
 
-/// Refuses to finalize a migration whose source has later records. Apply knows only the result of the last poll.
+/// Refuses to finalize a migration whose source is still in use. Apply knows only the result of the last poll.
 pub(crate) fn check_finalization(api: &Api, change: ChangeId) -> BoxFuture<'_, Result<(), ApiError>> {
     Box::pin(async move {
         let catalog = api.cluster.catalog();
@@ -18,28 +20,51 @@ pub(crate) fn check_finalization(api: &Api, change: ChangeId) -> BoxFuture<'_, R
         else {
             return Ok(());
         };
-        let (late, result) = read(api, import).await;
-        let result = late
+        let report = report(api, &catalog, import).await;
+        let late = report
+            .losses
             .first_key_value()
-            .map_or(result, |(topic, what)| Err(format!("topic {topic}: {what}")));
-        result.map_err(|cause| {
-            codes::from_rejection(
-                "step_refused",
-                &format!(
-                    "the source may still be in use ({cause}). Move its producers, and send the missing records again. \
-                     Then use `seachange migrate finalize --force`, or send a `reason`"
-                ),
-            )
-        })
+            .map(|(name, what)| format!("{}: {what}", name.replacen(':', " ", 1)));
+        let Some(cause) = late.or(report.blockers.into_values().next()) else {
+            return Ok(());
+        };
+        Err(codes::from_rejection(
+            "step_refused",
+            &format!(
+                "the source may still be in use ({cause}). Move its clients, and send any missing records again. \
+                 Then use `seachange migrate finalize --force`, or send a `reason`"
+            ),
+        ))
     })
 }
 
-/// Like [`find`], with a new connection.
-pub(super) async fn read(api: &Api, import: &KafkaImport) -> (BTreeMap<String, String>, Result<(), String>) {
-    match Source::open(api, &import.source).await {
-        Ok(mut source) => find(&mut source, import).await,
+/// Reads the source with a new connection. The losses are its uses since the switch, and a blocker says why they may be incomplete.
+pub(super) async fn report(api: &Api, catalog: &Catalog, import: &KafkaImport) -> KafkaMigrationReport {
+    let mut report = KafkaMigrationReport::default();
+    report.topics = late_groups::targets(import);
+    let (late, result) = match Source::open(api, &import.source).await {
+        Ok(mut source) => {
+            let (mut late, result) = find(&mut source, import).await;
+            let mut commits = catalog.kafka_import_history.commits.clone();
+            let checked = late_groups::update(&mut source, import, &mut commits, &mut late).await;
+            let warning = checked
+                .err()
+                .map(|error| format!("they cannot be checked for later commits: {error}"));
+            report
+                .warnings
+                .extend(warning.map(|warning| ("groups".to_owned(), warning)));
+            (late, result)
+        }
         Err(error) => (import.problems.clone(), Err(error)),
+    };
+    for (key, what) in late {
+        let name = KafkaImport::group_in(&key).map_or_else(|| format!("topic:{key}"), |group| format!("group:{group}"));
+        report.losses.entry(name).or_insert(what);
     }
+    report
+        .blockers
+        .extend(result.err().map(|error| ("source".to_owned(), error)));
+    report
 }
 
 /// Describes the records by topic, including those found earlier. The error says why the list may be incomplete.

@@ -4,13 +4,18 @@
 
 mod acls;
 mod assessment;
+mod brokers;
 mod connection;
 mod copies;
 mod decode;
+mod group_kinds;
 mod groups;
 mod inventory;
+mod late_groups;
 pub(crate) mod late_records;
 mod partition;
+mod principals;
+mod retention;
 pub(crate) mod routes;
 mod source;
 pub(super) mod task;

@@ -8,7 +8,7 @@ use kafka::fetched::CommittedRecords;
 use machine::kafka::{Config, Record, Topic};
 use machine::migration::model::kafka_import::{ImportAppend, ImportedTopic};
 use machine::migration::model::topics::Chunk;
-use machine::{Index, Offset};
+use machine::{Catalog, Feature, Index, Offset};
 
 use super::decode::{DIVERGED, skip_to};
 use super::source::Bounds;
@@ -52,7 +52,8 @@ pub(super) struct Partition {
     pub stream: String,
     pub number: u32,
     pub is_compacted: bool,
-    is_purged: bool,
+    /// Whether the copy moves past the offsets that the source deletes before they are copied.
+    may_skip: bool,
     tombstone_time: Duration,
     /// Whether the topic's initial copy has been verified.
     is_complete: bool,
@@ -110,10 +111,11 @@ impl Partition {
         }
     }
 
-    pub fn configure(&mut self, topic: &Topic, copy: &ImportedTopic) {
+    pub fn configure(&mut self, catalog: &Catalog, topic: &Topic, copy: &ImportedTopic) {
         self.tombstone_time = Duration::from_millis(topic.number(Config::TOMBSTONE_MS).unwrap_or(0));
         self.has_diverged |= copy.has_diverged;
-        (self.is_complete, self.is_purged) = (copy.is_complete, is_purged(&copy.source_name));
+        self.is_complete = copy.is_complete;
+        self.may_skip = catalog.has(Feature::SparseImports) || is_purged(&copy.source_name);
     }
 
     /// Records the source's offsets, which were requested at `now`.
@@ -131,9 +133,9 @@ impl Partition {
         } else {
             end.max(initial_start)
         };
-        if remote.start > next && !self.is_purged {
+        if remote.start > next && !self.may_skip {
             return Err(Failure::Permanent(format!(
-                "the source deleted the offsets {next} to {} before they were copied",
+                "the source deleted the offsets {next} to {} before they were copied. Skipping them requires cluster level 5",
                 remote.start.0 - 1
             )));
         }
@@ -422,6 +424,7 @@ mod tests {
                 records: records(theirs, from..next),
                 next,
                 has_gap: theirs[from.0 as usize..].contains('.'),
+                ..CommittedRecords::default()
             };
             result = partition
                 .compare_rows(page, records(ours, from..next), from..remote.end, now)

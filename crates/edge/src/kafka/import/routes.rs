@@ -6,9 +6,10 @@ use std::time::Duration;
 use axum::extract::Request;
 use client::wire::{Code, KafkaMigrationReport, KafkaMigrationRequest, KafkaSwitchRequest, Planned};
 use machine::migration::kafka_import::STALE;
-use machine::migration::model::kafka_import::{ImportKafka, ImportSwitch, KafkaSource};
+use machine::migration::model::kafka_import::{ImportKafka, KafkaSource};
 use machine::{Action, Body, Catalog, Feature, Right, Stage, TimeMs};
 
+use super::principals::Mapping;
 use super::source::Source;
 use super::{assessment, late_records};
 use crate::codes::{self, ApiError};
@@ -45,6 +46,11 @@ fn unreadable(reason: String) -> ApiError {
 )]
 pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>, ApiError> {
     let (request, input) = parse_plan(&api, request).await?;
+    if !input.principals.is_empty() {
+        return Err(ApiError::malformed(
+            "a migration does not store `principals`: send them with the switch",
+        ));
+    }
     let (rate, deadline) = (
         input.records_per_second,
         input.within_ms.map(|ms| TimeMs(api.now().log.0.saturating_add(ms))),
@@ -56,7 +62,8 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
 
 /// Dry-run a migration from Kafka
 ///
-/// Lists the topics, configs, groups and ACLs that cannot be copied. Reads only the first records of each partition.
+/// Lists the topics, configs, groups and ACLs that cannot be copied, and the differences that can make clients fail. Reads
+/// only the first records of each partition.
 #[utoipa::path(
     post, path = "/v1/kafka-migrations/dry-run", tag = "migrations", operation_id = "dry_run_kafka_migration",
     request_body(content = KafkaMigrationRequest, description = "The options.", example = json!({"from": ["127.0.0.1:9092"]})),
@@ -64,8 +71,9 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
 )]
 pub(crate) async fn dry_run(api: Api, request: Request) -> Result<Written<KafkaMigrationReport>, ApiError> {
     let (request, input) = parse_plan(&api, request).await?;
+    let mapping = Mapping::new(&input.principals).map_err(ApiError::malformed)?;
     let (source, planned, catalog) = connect(&api, &request, input).await?;
-    Box::pin(assessment::of_plan(&api, source, &planned, &catalog))
+    Box::pin(assessment::of_plan(&api, source, &planned, &mapping, &catalog))
         .await
         .map(Written::Unchanged)
         .map_err(unreadable)
@@ -140,12 +148,7 @@ pub(crate) async fn switch(
             (report, _) if !report.blockers.is_empty() => refusal(&report),
             (report, _) if !report.losses.is_empty() => return Err(refusal(&report)),
             (report, Some(switch)) => match api
-                .commit(
-                    request.clone(),
-                    Body::ImportKafka(ImportKafka::Switch { switch }),
-                    true,
-                    |_| report,
-                )
+                .commit(request.clone(), Body::ImportKafka(switch), true, |_| report)
                 .await
             {
                 Err(error) if error.0.reason.as_deref() == Some(STALE) => error,
@@ -162,7 +165,7 @@ pub(crate) async fn switch(
 /// Dry-run a switch from Kafka
 ///
 /// Lists the conditions that the switch would wait for, and the losses that it would have to accept. After the switch,
-/// the losses are the records that the source has received since then. Check them before you finalize.
+/// the losses are the records and commits that the source has received since then. Check them before you finalize.
 #[utoipa::path(
     post, path = "/v1/kafka-migrations/{migration}/switch/dry-run", tag = "migrations", operation_id = "dry_run_kafka_switch",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
@@ -183,8 +186,9 @@ async fn assess(
     api: &Api,
     request: &Forward,
     id: u64,
-) -> Result<(KafkaMigrationReport, Option<ImportSwitch>), ApiError> {
-    let input: KafkaSwitchRequest = request.parse_json("{\"accept\": [names]}")?;
+) -> Result<(KafkaMigrationReport, Option<ImportKafka>), ApiError> {
+    let input: KafkaSwitchRequest = request.parse_json("{\"accept\": [names], \"principals\"}")?;
+    let mapping = Mapping::new(&input.principals).map_err(ApiError::malformed)?;
     let (_, catalog) = api.fresh_catalog().await?;
     let running = catalog
         .running_kafka_import()
@@ -197,23 +201,9 @@ async fn assess(
     })?;
     authorize(api, request, &catalog, &import.source)?;
     if stage == Stage::Switched {
-        let mut report = KafkaMigrationReport::default();
-        report.topics = import
-            .topics
-            .iter()
-            .map(|(name, it)| (it.source_name.clone(), name.clone()))
-            .collect();
-        let (late, result) = Box::pin(late_records::read(api, import)).await;
-        report.losses = late
-            .into_iter()
-            .map(|(topic, what)| (format!("topic:{topic}"), what))
-            .collect();
-        report
-            .blockers
-            .extend(result.err().map(|error| ("source".to_owned(), error)));
-        return Ok((report, None));
+        return Ok((Box::pin(late_records::report(api, &catalog, import)).await, None));
     }
-    let (mut report, switch) = Box::pin(assessment::of_switch(api, &catalog, import))
+    let (mut report, switch) = Box::pin(assessment::of_switch(api, &catalog, import, &mapping))
         .await
         .map_err(unreadable)?;
     // An outage of the source must not let a prefix delete a complete copy.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::wire::KafkaMigrationReport;
 use environment::Instant;
 use machine::migration::kafka_import::STALE;
-use machine::migration::model::kafka_import::{ImportKafka, ImportStep, KafkaImport};
+use machine::migration::model::kafka_import::{ImportKafka, ImportStep, KafkaImport, SourceCommits};
 use machine::{Body, Catalog, ControlMigration, Decision, Migration, Stage, limits};
 use tracing::warn;
 
@@ -15,7 +15,7 @@ use super::copies::Copies;
 use super::inventory::Inventory;
 use super::partition::{Partition, TRANSIENT_TIME_MAX};
 use super::source::Source;
-use super::{groups, late_records};
+use super::{groups, late_groups, late_records};
 use crate::kafka::Broker;
 use crate::service::Api;
 
@@ -67,14 +67,7 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
         return Ok(());
     };
     let copies = Copies::new(api, broker.topics.clone(), Source::open(api, &planned.source).await?);
-    let mut copier = Copier {
-        api: api.clone(),
-        copies,
-        inventory: Inventory::default(),
-        due: Schedule::default(),
-        is_busy: false,
-        groups_error: None,
-    };
+    let mut copier = Copier::new(api, copies);
     while is_responsible(broker) && broker.cluster.status().term == term {
         let catalog = broker.cluster.catalog();
         let running = catalog
@@ -84,7 +77,7 @@ async fn follow(broker: &Broker, api: &Api, errors: &mut Errors) -> Result<(), S
             break;
         };
         let step = if stage == Stage::Switched {
-            copier.watch(import).await
+            copier.watch(&catalog, import).await
         } else {
             copier.round(&catalog, stage, migration, import).await
         };
@@ -184,6 +177,7 @@ struct Schedule {
     inventory: Instant,
     offsets: Instant,
     groups: Instant,
+    late_groups: Instant,
     report: Instant,
     records: Instant,
 }
@@ -197,9 +191,26 @@ struct Copier {
     is_busy: bool,
     /// The reason why the last read of the groups has failed. It does not stop the copy.
     groups_error: Option<String>,
+    /// The source's offsets at the switch. If the catalog lacks them, they are those of this leader's first read after it.
+    commits: Option<SourceCommits>,
+    /// Whether the last check for later commits has failed.
+    are_groups_unchecked: bool,
 }
 
 impl Copier {
+    fn new(api: &Api, copies: Copies) -> Copier {
+        Copier {
+            api: api.clone(),
+            copies,
+            inventory: Inventory::default(),
+            due: Schedule::default(),
+            is_busy: false,
+            groups_error: None,
+            commits: None,
+            are_groups_unchecked: false,
+        }
+    }
+
     fn now(&self) -> Instant {
         self.api.environment.clock.now()
     }
@@ -274,7 +285,7 @@ impl Copier {
         if migration.paused || now < self.due.records {
             return Ok(None);
         }
-        let (appends, records) = self.copies.read().await;
+        let (appends, records) = self.copies.read(catalog).await;
         self.due.records = now + Duration::from_micros(records * 1_000_000 / migration.plan.rate.max(1));
         Ok((!appends.is_empty()).then_some(ImportStep::Append { appends }))
     }
@@ -343,7 +354,7 @@ impl Copier {
             .as_ref()
             .err()
             .map(|error| format!("the group offsets cannot be read: {error}"));
-        let mut offsets = read.ok()?;
+        let mut offsets = read.ok()?.copied;
         let (consumers, topics) = (self.api.cluster.consumers(), self.api.topics.as_ref()?);
         offsets.retain(|group, offsets| {
             offsets.retain_mut(|it| {
@@ -359,15 +370,30 @@ impl Copier {
         (!offsets.is_empty()).then_some(ImportStep::Commit { offsets })
     }
 
-    /// Looks for records that have reached the source since the switch.
-    async fn watch(&mut self, import: &KafkaImport) -> Result<Option<ImportStep>, String> {
+    /// Looks for records and commits that have reached the source since the switch.
+    async fn watch(&mut self, catalog: &Catalog, import: &KafkaImport) -> Result<Option<ImportStep>, String> {
         (self.is_busy, self.groups_error) = (false, None);
         if self.now() < self.due.report {
             return Ok(None);
         }
         let source = &mut self.copies.source;
         source.refresh().await?;
-        let (problems, result) = late_records::find(source, import).await;
+        let (mut problems, result) = late_records::find(source, import).await;
+        let began = self.now();
+        if began >= self.due.late_groups {
+            if self.commits.is_none() {
+                self.commits.clone_from(&catalog.kafka_import_history.commits);
+            }
+            let source = &mut self.copies.source;
+            let error = late_groups::update(source, import, &mut self.commits, &mut problems)
+                .await
+                .err();
+            if error.is_some() && !self.are_groups_unchecked {
+                warn!(error, "cannot check the groups of the Kafka source for later commits");
+            }
+            self.are_groups_unchecked = error.is_some();
+            self.due.late_groups = self.after(began, INVENTORY_INTERVAL);
+        }
         if problems == import.problems {
             return result.map(|()| None);
         }

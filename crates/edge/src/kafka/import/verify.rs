@@ -2,11 +2,12 @@
 //!
 //! Each comparison repeats the last verified offset. If the source truncates any verified record, it also loses that one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
 use kafka::fetched::{CommittedRecords, FetchedBatch};
+use kafka::messages::FetchedPartition;
 use machine::kafka::Record;
 use machine::log::codec::Codec;
 use machine::{Digest, Offset};
@@ -16,15 +17,76 @@ use super::decode::DIVERGED;
 /// The number of unmatched keys above which the records are compared in several passes.
 const UNMATCHED_MAX: usize = if cfg!(test) { 4 } else { 1_000_000 };
 
-/// Compares the batches that both reads have, and returns the offset after them.
-pub(super) fn compare_batches(mut theirs: Bytes, mut ours: Bytes, mut next: Offset) -> Result<Offset, String> {
-    while let Some((theirs, ours)) = FetchedBatch::take(&mut theirs)?.zip(FetchedBatch::take(&mut ours)?) {
-        if !theirs.matches(&ours) {
+/// Compares the offsets from `from` on that both reads have, and returns the offset after them.
+pub(super) fn compare_batches(mut theirs: FetchedPartition, mut ours: Bytes, from: Offset) -> Result<Offset, String> {
+    let mut copy = StoredBatches {
+        left: VecDeque::new(),
+        compared: from,
+    };
+    while let Some(batch) = FetchedBatch::take(&mut ours)? {
+        copy.left.push_back(batch);
+    }
+    if theirs.batches.is_empty() {
+        // A new leader can also send an empty response, so it proves nothing about stored records.
+        copy.pass_gaps(Offset(theirs.stable_end.try_into().unwrap_or(0)));
+    }
+    while !copy.left.is_empty()
+        && let Some(batch) = FetchedBatch::take(&mut theirs.batches)?
+    {
+        if !copy.matches(&batch)? {
             return Err(DIVERGED.to_owned());
         }
-        next = ours.offsets().end;
     }
-    Ok(next)
+    Ok(copy.compared)
+}
+
+/// The copy's batches that have yet to be compared.
+struct StoredBatches {
+    left: VecDeque<FetchedBatch>,
+    compared: Offset,
+}
+
+impl StoredBatches {
+    /// Passes the leading placeholders, as far as they precede `end`.
+    fn pass_gaps(&mut self, end: Offset) {
+        while let Some(gap) = self
+            .left
+            .front()
+            .filter(|batch| batch.is_gap())
+            .map(FetchedBatch::offsets)
+        {
+            self.compared = self.compared.max(gap.end.min(end));
+            if gap.end > end {
+                return;
+            }
+            self.left.pop_front();
+        }
+    }
+
+    /// Passes the next batch if `is_equal` holds for it.
+    fn pass_if(&mut self, is_equal: impl FnOnce(&FetchedBatch) -> bool) -> bool {
+        let passed = self.left.pop_front_if(|batch| is_equal(batch));
+        passed.map(|batch| self.compared = batch.offsets().end).is_some()
+    }
+
+    /// Returns whether the copy equals the source up to the end of a batch, or until the copy's read ends.
+    fn matches(&mut self, theirs: &FetchedBatch) -> Result<bool, String> {
+        self.pass_gaps(theirs.offsets().start);
+        if self.pass_if(|ours| theirs.is_identical(ours)) {
+            return Ok(true);
+        }
+        let mut is_equal = true;
+        theirs.visit_stored(|offsets, stored| {
+            if offsets.end > self.compared {
+                self.pass_gaps(offsets.start);
+                is_equal = self.left.is_empty() || self.pass_if(|ours| *ours.bytes() == stored);
+            }
+            is_equal && !self.left.is_empty()
+        })?;
+        let end = theirs.offsets().end;
+        self.pass_gaps(end);
+        Ok(is_equal && (self.left.is_empty() || self.compared >= end))
+    }
 }
 
 /// The last compared record of a compacted partition. It is held in memory, because the copy's own compaction can remove it.

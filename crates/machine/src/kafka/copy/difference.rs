@@ -135,7 +135,7 @@ impl TopicDifference {
                     }
                     Offset((batches.iter()).fold(from.0, |end, (count, _)| end.saturating_add(u64::from(*count))))
                 }
-                Some(Chunk::Rows { end, .. }) => *end,
+                Some(Chunk::Rows { end, .. } | Chunk::SizedRows { end, .. }) => *end,
                 None => ours.end,
             };
             self.is_partial |= end < theirs.end;

@@ -2,7 +2,7 @@
 
 use crate::kafka::{ApplyContext, ChangeTopic, Topic, TopicStep, config, groups, topic};
 use crate::log::codec::Codec;
-use crate::migration::model::kafka_import::{GroupOffsets, KafkaImport, TopicDefinition};
+use crate::migration::model::kafka_import::{GroupOffsets, ImportAppend, KafkaImport, SkippedOffsets, TopicDefinition};
 use crate::{Catalog, Decision, Index, Machine, Migration, Offset, Stage, StateError, World, limits};
 
 impl Catalog {
@@ -98,17 +98,59 @@ impl Machine {
     /// Returns a topic's end offsets, or `None` if it has an open transaction.
     pub(crate) fn settled_ends(&self, name: &str) -> Option<Vec<Offset>> {
         let end = |stream: String| {
-            let compacted = self.kafka.extents.get(&stream).map(|extent| extent.end);
-            let end = self
-                .position
-                .streams
-                .get(&stream)
-                .copied()
-                .or(compacted)
-                .unwrap_or_default();
-            self.kafka.first_open(&stream).is_none().then_some(end)
+            self.kafka
+                .first_open(&stream)
+                .is_none()
+                .then(|| self.partition_end(&stream))
         };
         self.catalog.topics.get(name)?.streams().map(end).collect()
+    }
+
+    fn partition_end(&self, stream: &str) -> Offset {
+        let compacted = || self.kafka.extents.get(stream).map(|extent| extent.end);
+        self.position
+            .streams
+            .get(stream)
+            .copied()
+            .or_else(compacted)
+            .unwrap_or_default()
+    }
+
+    /// Lists the offsets between the copy's end and the source's start, before `append` moves the copy past them.
+    pub(crate) fn record_skipped_offsets(&mut self, append: &ImportAppend) {
+        let Some(first) = self.first_uncopied(append).filter(|first| *first < append.start) else {
+            return;
+        };
+        let skipped = &mut self.catalog_mut().kafka_import_history.skipped;
+        let partition = skipped.entry(append.topic.clone()).or_default().entry(append.partition);
+        let offsets = partition.or_insert(SkippedOffsets {
+            first,
+            end: first,
+            count: 0,
+        });
+        offsets.end = append.start;
+        offsets.count += append.start.0 - first.0;
+    }
+
+    /// Returns the first offset that the migration has found at the source, and has neither copied nor listed.
+    fn first_uncopied(&self, append: &ImportAppend) -> Option<Offset> {
+        let (name, partition) = (&append.topic, append.partition);
+        let copy = Option::as_ref(&self.catalog.kafka_import)?.topics.get(name)?;
+        let stream = self.catalog.topics.get(name)?.stream(partition);
+        let copied = self.partition_end(&stream);
+        let compacted_start = self.kafka.extents.get(&stream).map(|extent| extent.start);
+        let start = compacted_start.or(self.stream_starts().get(&stream).copied());
+        // An empty copy begins where the source started when it was first listed.
+        let initial_start = if copy.is_complete || start.unwrap_or_default() < copied {
+            Offset(0)
+        } else {
+            *copy.initial_starts.get(partition as usize)?
+        };
+        let skipped = self.catalog.kafka_import_history.skipped.get(name);
+        let listed = skipped
+            .and_then(|topic| topic.get(&partition))
+            .map_or(Offset(0), |offsets| offsets.end);
+        Some(copied.max(listed).max(initial_start))
     }
 
     pub(crate) fn check_imported_offsets(&self, offsets: &GroupOffsets) -> Result<(), String> {
@@ -163,6 +205,7 @@ impl Machine {
                 .excluded
                 .extend(removed.filter(|_| has_switched).map(|it| it.source_name));
             import.sequence += 1;
+            self.catalog_mut().kafka_import_history.skipped.remove(name);
         }
     }
 }

@@ -144,10 +144,17 @@ pub(super) fn digest_of<'t>(topics: impl Iterator<Item = (&'t String, &'t TopicS
 
 fn read_rows(rows: &dyn StateRead, stream: &str, offsets: Range<Offset>, limit: Page) -> Result<Chunk, StateError> {
     let records = stored(rows, stream, offsets.start, limit)?;
-    let after = records.last().map_or(offsets.end, |last| Offset(last.offset.0 + 1));
+    let after = records
+        .last()
+        .map_or(offsets.end, |last| Offset(last.copied.offset.0 + 1));
     let has_more = after < offsets.end && !stored(rows, stream, after, Page::ONE)?.is_empty();
     let end = if has_more { after } else { offsets.end };
-    Ok(Chunk::Rows { records, end })
+    let has_sizes = records.iter().any(|sized| sized.produced_bytes.is_some());
+    let mut chunk = Chunk::SizedRows { records, end };
+    if !has_sizes {
+        chunk.remove_sizes();
+    }
+    Ok(chunk)
 }
 
 /// Returns the takeover that ended the last topic migration, if that migration had reached the fence.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::kafka::rows::Page;
 use crate::kafka::{ApplyContext, Topic, TransactionRole, topic};
-use crate::migration::model::topics::{Chunk, TopicCopy, TopicUpdate};
+use crate::migration::model::topics::{Chunk, SizedRecord, TopicCopy, TopicUpdate};
 use crate::{Decision, Index, Machine, Offset, StateError, Stop, TimeMs, World, limits};
 
 /// The limit on the compaction and trimming in one entry. It exceeds the records of a page, so that it can catch up.
@@ -131,7 +131,12 @@ impl Machine {
 impl ApplyContext<'_, '_> {
     fn append_chunk(&mut self, topic: &Topic, stream: &str, chunk: Option<Chunk>) -> Result<(), StateError> {
         match chunk {
-            Some(Chunk::Rows { records, end }) if topic.is_compacted() => self.append_rows(topic, stream, records, end),
+            Some(Chunk::Rows { records, end }) if topic.is_compacted() => {
+                self.append_rows(topic, stream, records.into_iter().map(SizedRecord::from), end)
+            }
+            Some(Chunk::SizedRows { records, end }) if topic.is_compacted() => {
+                self.append_rows(topic, stream, records, end)
+            }
             Some(Chunk::Batches {
                 from,
                 batches,

@@ -328,6 +328,8 @@ impl Body {
             Body::ChangeSetting(request) => request.setting.needs(),
             Body::UpdateMember(request) => request.update.needs(),
             Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
+            Body::MigrateTopics(request) => request.needs(),
+            Body::ImportKafka(request) => request.needs(),
             Body::ResolveTimers(ResolveTimers {
                 action: crate::TimerAction::ResumeHeld | crate::TimerAction::CancelHeld,
                 ..

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::topics::Chunk;
 use crate::kafka::{Committed, Topic};
-use crate::{Acl, ChangeId, Holder, Offset, PlanMigration, Right, TimeMs, record, variants};
+use crate::log::codec::Codec;
+use crate::{Acl, ChangeId, Digest, Feature, Holder, Offset, PlanMigration, Right, TimeMs, record, variants};
 
 impl PlanMigration {
     /// Returns whether the source is read through the Kafka protocol. Its addresses are in [`KafkaSource`].
@@ -62,7 +63,8 @@ pub struct KafkaImport {
     pub topics: BTreeMap<String, ImportedTopic>,
     /// The groups whose offsets have been copied.
     pub groups: BTreeSet<String>,
-    /// The reasons why source topics are not being copied. After the switch, the topics that the source has still written to.
+    /// The reasons why source topics are not being copied. After the switch, the topics that the source has still
+    /// written to, and its [groups](KafkaImport::group_in) that are still in use.
     pub problems: BTreeMap<String, String>,
     pub lag_seconds: u64,
     /// The number of copies that were discarded, because they had missed a tombstone.
@@ -92,7 +94,7 @@ pub struct ImportedTopic {
     pub is_complete: bool,
     /// The sum of the source's end offsets.
     pub total: u64,
-    /// For each partition, the source's start offset when it was first listed. Later deletions are reported.
+    /// For each partition, the source's start offset when it was first listed. Later deletions are reported or listed.
     pub initial_starts: Vec<Offset>,
     /// The partitions that may have missed a tombstone. In any other, a key that differs means that the source has lost records.
     pub lagged: BTreeSet<u32>,
@@ -110,6 +112,77 @@ record!(ImportedTopic {
     lagged,
     has_diverged
 });
+
+/// The state that a migration from Kafka has from level 5 on, in addition to its [`KafkaImport`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ImportHistory {
+    /// The offsets that the source deleted before they were copied, by the name of the copy and by partition.
+    pub skipped: BTreeMap<String, BTreeMap<u32, SkippedOffsets>>,
+    /// The source's group offsets at the switch. They are retained until the finalization.
+    pub commits: Option<SourceCommits>,
+}
+
+record!(ImportHistory { skipped, commits });
+
+impl ImportHistory {
+    /// Describes the offsets that a copy has skipped, if there are any.
+    #[must_use]
+    pub fn describe_skipped(&self, topic: &str) -> Option<String> {
+        let describe = |(partition, SkippedOffsets { first, end, count }): (&u32, &SkippedOffsets)| {
+            format!(
+                "{count} in partition {partition} from {first} to {}",
+                end.0.saturating_sub(1)
+            )
+        };
+        let partitions: Vec<String> = self.skipped.get(topic)?.iter().map(describe).collect();
+        Some(format!(
+            "the source deleted offsets before they were copied: {}",
+            partitions.join(", ")
+        ))
+    }
+}
+
+/// The offsets that the copy of one partition has skipped. It may have copied others between `first` and `end`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SkippedOffsets {
+    pub first: Offset,
+    /// The offset after the last one.
+    pub end: Offset,
+    pub count: u64,
+}
+
+record!(SkippedOffsets { first, end, count });
+
+/// The committed offsets of a source's groups at one time. Each is stored as a short hash, because the catalog holds them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SourceCommits {
+    hashes: BTreeSet<u64>,
+}
+
+record!(SourceCommits { hashes });
+
+impl SourceCommits {
+    #[must_use]
+    pub fn of(offsets: &GroupOffsets) -> SourceCommits {
+        let groups = offsets.iter();
+        let hashes = groups.flat_map(|(group, offsets)| offsets.iter().map(|committed| Self::hash(group, committed)));
+        SourceCommits {
+            hashes: hashes.collect(),
+        }
+    }
+
+    /// Returns whether the group had this offset.
+    #[must_use]
+    pub fn contains(&self, group: &str, committed: &Committed) -> bool {
+        self.hashes.contains(&Self::hash(group, committed))
+    }
+
+    fn hash(group: &str, committed: &Committed) -> u64 {
+        let names = (group.to_owned(), committed.topic.clone());
+        let digest = Digest::of(&(names, (committed.partition, committed.offset)).to_bytes());
+        digest.0.first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+}
 
 /// The offsets to set or delete, by group.
 pub type GroupOffsets = BTreeMap<String, Vec<Committed>>;
@@ -131,20 +204,46 @@ pub enum ImportKafka {
     Switch {
         switch: ImportSwitch,
     },
+    /// Switches, and records the source's offsets so that later commits there can be detected.
+    SwitchWithCommits {
+        switch: ImportSwitch,
+        /// Unlike [`ImportSwitch::offsets`], these include the groups that are not copied.
+        commits: SourceCommits,
+    },
 }
 
 variants!(ImportKafka {
     1 Plan { source, rate, deadline },
     2 Step { change, sequence, step },
     3 Switch { switch },
+    4 SwitchWithCommits { switch, commits },
 });
 
 impl ImportKafka {
     pub(crate) fn required_right(&self) -> Right {
         match self {
             ImportKafka::Plan { source, .. } if source.copies_acls => Right::Administer,
-            ImportKafka::Switch { switch } if !switch.acls.is_empty() => Right::Administer,
-            ImportKafka::Plan { .. } | ImportKafka::Step { .. } | ImportKafka::Switch { .. } => Right::Operate,
+            ImportKafka::Switch { switch } | ImportKafka::SwitchWithCommits { switch, .. }
+                if !switch.acls.is_empty() =>
+            {
+                Right::Administer
+            }
+            ImportKafka::Plan { .. }
+            | ImportKafka::Step { .. }
+            | ImportKafka::Switch { .. }
+            | ImportKafka::SwitchWithCommits { .. } => Right::Operate,
+        }
+    }
+
+    /// Returns the feature that the entry requires in addition to that of its kind.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        match self {
+            ImportKafka::Step {
+                step: ImportStep::Append { appends },
+                ..
+            } => appends.iter().find_map(|append| append.chunk.as_ref()?.needs()),
+            ImportKafka::SwitchWithCommits { .. } => Some(Feature::SparseImports),
+            ImportKafka::Plan { .. } | ImportKafka::Step { .. } | ImportKafka::Switch { .. } => None,
         }
     }
 
@@ -155,7 +254,7 @@ impl ImportKafka {
                 format!("plan from {}", source.brokers.first().map_or("", String::as_str))
             }
             ImportKafka::Step { change, .. } => format!("change {change}"),
-            ImportKafka::Switch { switch } => {
+            ImportKafka::Switch { switch } | ImportKafka::SwitchWithCommits { switch, .. } => {
                 format!("change {} switch with {} ACLs", switch.change, switch.acls.len())
             }
         }
@@ -256,6 +355,18 @@ record!(ImportSwitch {
 });
 
 impl KafkaImport {
+    /// The prefix of a key of [`KafkaImport::problems`] that names a group which has committed at the source since the switch.
+    pub const COMMITS_PREFIX: &str = "group:";
+    /// Likewise, for a group that has members there.
+    pub const MEMBERS_PREFIX: &str = "members:";
+
+    /// Returns the group that a key of [`KafkaImport::problems`] names, or `None` if it names a topic.
+    #[must_use]
+    pub fn group_in(key: &str) -> Option<&str> {
+        key.strip_prefix(Self::COMMITS_PREFIX)
+            .or(key.strip_prefix(Self::MEMBERS_PREFIX))
+    }
+
     /// Returns the value of [`super::topics::TopicCopy::source_history`] that marks this migration's copies.
     pub(crate) fn history(&self) -> u64 {
         !self.change.0

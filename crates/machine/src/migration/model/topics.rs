@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use record_batch::{Gap, Header};
 
 use crate::kafka::{Record, TransactionRole};
-use crate::{ChangeId, ClusterId, Index, Offset, PlanMigration, TimeMs, record, variants};
+use crate::{ChangeId, ClusterId, Feature, Index, Offset, PlanMigration, TimeMs, record, variants};
 
 /// The value of [`PlanMigration::application`] in a topic migration. It is not a valid name for an application.
 pub const TOPICS: &str = "Kafka topics";
@@ -177,20 +178,88 @@ pub enum Chunk {
     },
     /// The remaining records of a compacted partition, up to the offset `end`.
     Rows { records: Vec<CopiedRecord>, end: Offset },
+    /// Like [`Chunk::Rows`], for a cluster that has [`Feature::ProducedBytes`].
+    SizedRows { records: Vec<SizedRecord>, end: Offset },
 }
 variants!(Chunk {
     1 Batches { from, batches, append_times },
     2 Rows { records, end },
+    3 SizedRows { records, end },
 });
 
 impl Chunk {
-    /// Returns the number of records.
+    /// Returns the number of records. A gap counts as one.
     #[must_use]
     pub fn count(&self) -> u64 {
         match self {
-            Chunk::Batches { batches, .. } => batches.iter().map(|(count, _)| u64::from(*count)).sum(),
+            Chunk::Batches { batches, .. } => {
+                let records = |(count, batch): &(u32, Bytes)| if is_gap(batch) { 1 } else { u64::from(*count) };
+                batches.iter().map(records).sum()
+            }
             Chunk::Rows { records, .. } => records.len() as u64,
+            Chunk::SizedRows { records, .. } => records.len() as u64,
         }
+    }
+
+    /// Converts the chunk for a cluster that lacks [`Feature::ProducedBytes`].
+    pub fn remove_sizes(&mut self) {
+        if let Chunk::SizedRows { records, end } = self {
+            let records = std::mem::take(records).into_iter().map(|sized| sized.copied).collect();
+            *self = Chunk::Rows { records, end: *end };
+        }
+    }
+
+    /// Returns the feature without which a cluster cannot store the chunk.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        match self {
+            Chunk::Batches { batches, .. } => {
+                let has_gap = batches.iter().any(|(_, batch)| is_gap(batch));
+                has_gap.then_some(Feature::SparseImports)
+            }
+            Chunk::Rows { .. } => None,
+            Chunk::SizedRows { .. } => Some(Feature::ProducedBytes),
+        }
+    }
+}
+
+fn is_gap(batch: &[u8]) -> bool {
+    Header::parse(batch).is_ok_and(|header| Gap::of(&header).is_some())
+}
+
+/// A record of a compacted partition, with the size that `retention.bytes` counts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SizedRecord {
+    pub copied: CopiedRecord,
+    /// The record's part of its batch, as the producer sent it. If that is unknown, the record's uncompressed size counts.
+    pub produced_bytes: Option<u64>,
+}
+record!(SizedRecord { copied, produced_bytes });
+
+impl From<CopiedRecord> for SizedRecord {
+    fn from(copied: CopiedRecord) -> SizedRecord {
+        SizedRecord {
+            copied,
+            produced_bytes: None,
+        }
+    }
+}
+
+impl SizedRecord {
+    /// Divides a batch's size among its records, in proportion to their uncompressed sizes. The parts add up to `batch_bytes`.
+    #[must_use]
+    pub fn divide(batch_bytes: u64, uncompressed: &[u64]) -> Vec<u64> {
+        /// The typical size of a record's lengths, deltas and attributes.
+        const OVERHEAD_BYTES: u128 = 8;
+        let weights = uncompressed.iter().map(|bytes| u128::from(*bytes) + OVERHEAD_BYTES);
+        let total: u128 = weights.clone().sum();
+        let mut weight_so_far = 0;
+        let mut bytes_so_far = 0;
+        let part = |weight| {
+            weight_so_far += weight;
+            let until = (u128::from(batch_bytes).saturating_mul(weight_so_far) / total) as u64;
+            until - std::mem::replace(&mut bytes_so_far, until)
+        };
+        weights.map(part).collect()
     }
 }
 
@@ -234,6 +303,19 @@ variants!(MigrateTopics {
     1 Plan { plan, source_history, excluded },
     2 Update { change, sequence, updates, expected },
 });
+
+impl MigrateTopics {
+    /// Returns the feature that the entry requires in addition to that of its kind.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        let MigrateTopics::Update { updates, .. } = self else {
+            return None;
+        };
+        updates.iter().find_map(|update| match update {
+            TopicUpdate::Advance { chunk, .. } => chunk.as_ref()?.needs(),
+            TopicUpdate::Define { .. } | TopicUpdate::Delete { .. } => None,
+        })
+    }
+}
 
 /// A change to the copy of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -275,6 +275,7 @@ fields!(Catalog {
     incarnations: [Applications],
     precopy: [Migrations],
     kafka_import: [Migrations],
+    kafka_import_history: [Migrations],
     random_secret: [Applications],
     key_pauses: [RequestKeys],
     purges: [Sessions, RequestKeys],

@@ -134,6 +134,7 @@ const PARTS: &[Part] = &[
     field!(incarnations),
     contract_field!(propagates_keys),
     field!(erasure),
+    field!(kafka_import_history),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

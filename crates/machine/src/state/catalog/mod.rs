@@ -104,6 +104,8 @@ pub struct Catalog {
     pub precopy: Section<Option<crate::migration::model::precopy::Precopy>>,
     /// The most recent migration from a Kafka cluster, which may have ended.
     pub kafka_import: Section<Option<crate::migration::model::kafka_import::KafkaImport>>,
+    /// The offsets that this migration has skipped, and its source's group offsets at the switch.
+    pub kafka_import_history: Section<crate::migration::model::kafka_import::ImportHistory>,
     /// The key of the commands' random numbers. The leader sets it when the cluster has an application.
     pub random_secret: Section<Option<crate::RandomSecret>>,
     /// The applications that reject new idempotency keys after a stopped migration.

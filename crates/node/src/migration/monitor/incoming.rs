@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use environment::Instant;
+use machine::migration::model::kafka_import::KafkaImport;
 use machine::migration::model::replication::ReplicationVerdict;
 use machine::{Catalog, ChangeId, Migration, Problem, ProblemKind, Stage};
 
@@ -52,13 +53,22 @@ fn kafka_problem(catalog: &Catalog, id: ChangeId) -> Option<Problem> {
         .filter(|(.., import)| import.change == id)?;
     let is_readable = migration.source_error.is_empty();
     match (stage, import.problems.first_key_value()) {
-(Stage::Switched, Some((topic, what))) => Some(ProblemKind::SplitBrain.with(format!(
-"the source of migration {id} is still in use (topic {topic}: {what}): move its producers, and see `seachange migrate show {id}`"))),
-(_, Some((topic, reason))) if is_readable => Some(ProblemKind::MigrationBlocked.with(format!(
-"migration {id} cannot copy topic {topic} ({reason}): see `seachange migrate show {id}`"))),
-(Stage::Ready, None) if is_readable && import.lag_seconds > LAG_MAX.as_secs() => Some(lagging(id, migration)),
-_ => None,
-}
+        (Stage::Switched, Some((name, what))) => {
+            let (subject, clients) = match KafkaImport::group_in(name) {
+                Some(group) => (format!("group {group}"), "consumers"),
+                None => (format!("topic {name}"), "producers"),
+            };
+            let remedy = format!("move its {clients}, and see `seachange migrate show {id}`");
+            Some(ProblemKind::SplitBrain.with(format!(
+                "the source of migration {id} is still in use ({subject}: {what}): {remedy}"
+            )))
+        }
+        (_, Some((topic, reason))) if is_readable => Some(ProblemKind::MigrationBlocked.with(format!(
+            "migration {id} cannot copy topic {topic} ({reason}): see `seachange migrate show {id}`"
+        ))),
+        (Stage::Ready, None) if is_readable && import.lag_seconds > LAG_MAX.as_secs() => Some(lagging(id, migration)),
+        _ => None,
+    }
 }
 
 fn describe(id: ChangeId, migration: &Migration) -> String {

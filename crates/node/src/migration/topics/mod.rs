@@ -125,7 +125,7 @@ impl TopicCopier {
         reader.source = Some((change, source.clone()));
         let own = self.reads.topic_page(TopicPageRequest::default()).await?;
         let requested_at = self.watch.now();
-        let page = read_page(&source, &catalog.topic_page_request(&own)).await?;
+        let page = read_page(&source, &catalog.topic_page_request(&own), catalog).await?;
         let difference = catalog.topic_difference(&own, page);
         let (updates, expected) = (difference.updates, difference.expected);
         let chunks = updates.iter().filter_map(|update| match update {
@@ -189,11 +189,14 @@ impl TopicCopier {
 }
 
 /// Requests a page, and verifies its batches. An invalid batch must not reach the log, because no node could store it.
-async fn read_page(source: &Admin, request: &TopicPageRequest) -> Result<TopicPage, Error> {
-    let bytes = source
-        .topic_page(request.to_bytes().into())
-        .await
-        .map_err(Error::of_event_read)?;
+async fn read_page(source: &Admin, request: &TopicPageRequest, catalog: &Catalog) -> Result<TopicPage, Error> {
+    let request = request.to_bytes().into();
+    let response = if catalog.has(machine::Feature::ProducedBytes) {
+        source.topic_page_with_sizes(request).await
+    } else {
+        source.topic_page(request).await
+    };
+    let bytes = response.map_err(Error::of_event_read)?;
     let page = TopicPage::from_bytes(&bytes);
     let page =
         page.map_err(|error| Error::Blocked(format!("cannot decode the topics that the source sent: {error}")))?;

@@ -55,7 +55,7 @@ impl Planner {
 /// Plans the reverse migration if the successor has taken over the topics. Returns `false` if it does not serve yet.
 async fn attempt(watch: &StateWatch, commands: &dyn Commands, catalog: &Catalog, fence: &Fence) -> Result<bool, Error> {
     let successor = observer(&watch.environment, &fence.addresses)?;
-    let page = match read_page(&successor, &TopicPageRequest::default()).await {
+    let page = match read_page(&successor, &TopicPageRequest::default(), catalog).await {
         // Release 0.2.0 does not migrate topics.
         Err(Error::Remote(error)) if error.code() == Code::NotFound => return Ok(true),
         page => page?,

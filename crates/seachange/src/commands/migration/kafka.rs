@@ -24,6 +24,9 @@ pub struct KafkaFlags {
     /// From Kafka, copy the ACLs at the switch
     #[arg(long)]
     pub acls: bool,
+    /// With --dry-run, assume that the switch from Kafka will have this flag; can be repeated
+    #[arg(long = "map-principal", value_name = "PRINCIPAL=NAME", value_parser = principal, requires = "dry_run")]
+    pub principals: Vec<(String, String)>,
     /// Change nothing, and list a file's types and problems, or the topics, configs, groups and ACLs that cannot be copied from Kafka
     #[arg(long)]
     pub dry_run: bool,
@@ -31,12 +34,18 @@ pub struct KafkaFlags {
 
 impl KafkaFlags {
     pub(super) fn are_set(&self) -> bool {
-        self.acls || !self.included_topics.is_empty() || !self.renamed_topics.is_empty()
+        self.acls || !self.included_topics.is_empty() || !self.renamed_topics.is_empty() || !self.principals.is_empty()
     }
 }
 
 fn rename(text: &str) -> Result<(String, String), &'static str> {
     let (from, to) = text.split_once('=').ok_or("expected SOURCE=TARGET")?;
+    Ok((from.to_owned(), to.to_owned()))
+}
+
+/// Splits at the last equals sign, because a certificate's subject contains others.
+pub(super) fn principal(text: &str) -> Result<(String, String), &'static str> {
+    let (from, to) = text.rsplit_once('=').ok_or("expected PRINCIPAL=NAME")?;
     Ok((from.to_owned(), to.to_owned()))
 }
 
@@ -57,6 +66,7 @@ pub(super) async fn start(
     let (flags, cluster, mut request) = (&arguments.kafka, &arguments.cluster, KafkaMigrationRequest::default());
     (request.from, request.acls) = (from, flags.acls);
     (request.include, request.exclude) = (flags.included_topics.clone(), arguments.topics.excluded_topics.clone());
+    request.principals = flags.principals.iter().cloned().collect();
     request.rename = flags.renamed_topics.iter().cloned().collect();
     (request.records_per_second, request.within_ms) = (arguments.rows_per_second, arguments.time_limit_ms());
     if flags.dry_run {
@@ -105,6 +115,7 @@ pub(super) async fn switch(admin: &Admin, from: &[String], arguments: SwitchArgu
         .id;
     let mut request = KafkaSwitchRequest::default();
     request.accept = arguments.takeover.exclude;
+    request.principals = arguments.principals.into_iter().collect();
     if arguments.takeover.dry_run {
         return print_dry_run(&admin.dry_run_kafka_switch(id, &request).await?, &arguments.cluster);
     }
@@ -185,6 +196,10 @@ fn print_dry_run(report: &KafkaMigrationReport, cluster: &ClusterFlags) -> anyho
         report.groups,
         report.acls
     ));
+    let size = report
+        .source_bytes
+        .map(|bytes| client::health::format::bytes(bytes as f64));
+    lines.extend(size.map(|size| format!("size at the source: {size}, which each node must store")));
     cluster.print(report, output::joined(&lines))?;
     if !report.blockers.is_empty() {
         return Err(CliError::failed(
@@ -195,7 +210,7 @@ fn print_dry_run(report: &KafkaMigrationReport, cluster: &ClusterFlags) -> anyho
     }
     if !report.losses.is_empty() {
         return Err(CliError::failed(
-            "some data cannot be copied",
+            "some data or clients cannot be moved",
             "Fix the causes, or accept each loss with `seachange migrate switch --accept NAME`.",
         )
         .into());

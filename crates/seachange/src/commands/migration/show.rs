@@ -103,12 +103,22 @@ fn kafka_lines(details: &MigrationStatus, kafka: &KafkaMigrationState) -> Vec<St
         .problems
         .iter()
         .map(|(topic, what)| format!("NOT COPIED  topic:{topic}  {what}"));
+    let skipped = kafka
+        .skipped
+        .iter()
+        .map(|(topic, what)| format!("SKIPPED     topic:{topic}  {what}"));
+    let groups = kafka
+        .late_groups
+        .iter()
+        .map(|(group, what)| format!("NOT MOVED   group:{group}  {what}"));
     lines.extend(
         details
             .trouble
             .clone()
             .into_iter()
             .chain(problems)
+            .chain(groups)
+            .chain(skipped)
             .map(|text| format!("  {}", output::one_line(&text))),
     );
     lines

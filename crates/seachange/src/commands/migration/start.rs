@@ -60,7 +60,7 @@ impl StartArguments {
         }
         if self.kafka.are_set() {
             return Err(CliError::usage(
-                "--acls, --include-topic and --rename-topic require --from kafka://HOST:PORT",
+                "--acls, --include-topic, --map-principal and --rename-topic require --from kafka://HOST:PORT",
                 "Omit the flag.",
             ));
         }

@@ -49,6 +49,9 @@ pub struct SwitchArguments {
     /// accept writes
     #[arg(long, conflicts_with = "dry_run")]
     pub force: bool,
+    /// From Kafka, give a principal's ACLs to another name, as in 'CN=billing,O=Acme=billing'; can be repeated
+    #[arg(long = "map-principal", value_name = "PRINCIPAL=NAME", value_parser = super::kafka::principal)]
+    pub principals: Vec<(String, String)>,
     #[command(flatten)]
     pub remote: RemoteFlags,
     #[command(flatten)]
@@ -89,6 +92,9 @@ impl SwitchArguments {
         let admin = self.cluster.admin(&environment)?.here();
         if let Some(brokers) = super::kafka::brokers(&self.from) {
             return super::kafka::switch(&admin, &brokers, self).await;
+        }
+        if !self.principals.is_empty() {
+            return Err(CliError::usage("--map-principal requires --from kafka://HOST:PORT", "Omit the flag.").into());
         }
         if self.force {
             return self.force(&admin, &environment).await;

@@ -18,6 +18,9 @@ pub struct KafkaMigrationRequest {
     pub rename: BTreeMap<String, String>,
     /// Whether the switch copies the ACLs, which requires an administrator.
     pub acls: bool,
+    /// The mapping of principals that a dry run assumes. The migration does not store it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub principals: BTreeMap<String, String>,
     /// The rate limit, in records per second.
     pub records_per_second: Option<u64>,
     /// The time limit for the initial copy, in milliseconds, after which the migration is stopped.
@@ -32,6 +35,9 @@ pub struct KafkaMigrationRequest {
 pub struct KafkaSwitchRequest {
     /// The names of the losses to accept, or prefixes that end in `*`.
     pub accept: Vec<String>,
+    /// The principals that receive the ACLs of the source's principals, by their names there, such as `CN=billing,O=Acme`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub principals: BTreeMap<String, String>,
 }
 
 /// The data that a migration from Kafka copies, and the data that it cannot copy.
@@ -45,9 +51,13 @@ pub struct KafkaMigrationReport {
     pub groups: u64,
     /// The number of ACLs.
     pub acls: u64,
+    /// The size of one replica of those topics on the source's disks. Only the dry run of the start has it, if the source
+    /// reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_bytes: Option<u64>,
     /// The conditions that the switch has to wait for, by name.
     pub blockers: BTreeMap<String, String>,
-    /// The topics, configs, groups and ACLs that cannot be copied, by name. The switch requires their acceptance.
+    /// The data that cannot be copied or retained, and the clients that cannot continue, by name. The switch requires their acceptance.
     pub losses: BTreeMap<String, String>,
     /// The losses that the request has accepted.
     pub accepted: BTreeMap<String, String>,
@@ -70,4 +80,10 @@ pub struct KafkaMigrationState {
     pub lag_seconds: u64,
     /// The reason why each source topic is not being copied. After the switch, the records that the source has still received.
     pub problems: BTreeMap<String, String>,
+    /// The offsets that the source deleted before they were copied, by source topic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub skipped: BTreeMap<String, String>,
+    /// The groups that have used the source since the switch, and how.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub late_groups: BTreeMap<String, String>,
 }
