@@ -23,6 +23,16 @@ export function KafkaSource({ details, at }: { details: Schemas["MigrationDetail
           <Message text={problem} />
         </Notice>
       ))}
+      {Object.entries(kafka.late_groups ?? {}).map(([group, use]) => (
+        <Notice key={group} tone="danger" title={`Group ${group} has used the source since the switch.`}>
+          <Message text={use} />
+        </Notice>
+      ))}
+      {Object.entries(kafka.skipped ?? {}).map(([topic, offsets]) => (
+        <Notice key={topic} tone="warning" title={`The copy of topic ${topic} has skipped offsets.`}>
+          <Message text={offsets} />
+        </Notice>
+      ))}
       <p>
         {isSwitched
           ? "The topics accept producers. When no client uses the source any more, run:"
