@@ -36,7 +36,7 @@ impl ApplyContext<'_, '_> {
         let (source, stream) = found.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         let count = match &load {
             ProducePayload::Batch { count, .. } => *count,
-            ProducePayload::Records { records } => records.len() as u32,
+            ProducePayload::Records { records } | ProducePayload::SizedRecords { records, .. } => records.len() as u32,
         };
         let omitted = match (append, source) {
             (_, Source::Commands { application }) if self.machine.defers(Proposer::Kafka, application) => {
@@ -91,6 +91,9 @@ impl ApplyContext<'_, '_> {
         match load {
             ProducePayload::Records { records } if topic.is_compacted() => {
                 self.append_records(topic, stream, records, role, None)
+            }
+            ProducePayload::SizedRecords { records, batch_bytes } if topic.is_compacted() => {
+                self.append_records(topic, stream, records, role, Some(batch_bytes))
             }
             ProducePayload::Batch { count, bytes } if !topic.is_compacted() => {
                 let base = self.append_batch(stream, count, bytes, role)?;

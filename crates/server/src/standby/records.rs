@@ -216,7 +216,9 @@ impl<'a> Records<'a> {
             position += 1;
         };
         match &produce.load {
-            ProducePayload::Records { records } => records.iter().for_each(add),
+            ProducePayload::Records { records } | ProducePayload::SizedRecords { records, .. } => {
+                records.iter().for_each(add)
+            }
             ProducePayload::Batch { bytes, .. } => {
                 let visit = |_, record| {
                     add(&record);

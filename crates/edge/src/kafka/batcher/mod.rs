@@ -74,7 +74,9 @@ impl Broker {
                 };
                 64 + request.caller.to_bytes().len() + id + topic.len() + bytes.len()
             }
-            Some((_, ProducePayload::Records { .. })) | None => request.to_bytes().len(),
+            Some((_, ProducePayload::Records { .. } | ProducePayload::SizedRecords { .. })) | None => {
+                request.to_bytes().len()
+            }
         };
         let catalog = self.cluster.catalog();
         let source = request

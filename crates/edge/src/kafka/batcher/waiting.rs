@@ -48,7 +48,9 @@ impl Waiting {
     /// Returns the decoded records that have not been applied.
     pub(super) fn records_left(&self) -> &[Record] {
         match self.batch().map(|produce| &produce.load) {
-            Some(ProducePayload::Records { records }) => &records[self.done()..],
+            Some(ProducePayload::Records { records } | ProducePayload::SizedRecords { records, .. }) => {
+                &records[self.done()..]
+            }
             Some(ProducePayload::Batch { .. }) | None => &[],
         }
     }

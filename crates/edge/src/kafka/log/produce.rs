@@ -169,7 +169,7 @@ impl Connection {
             topic: name.to_owned(),
             partition,
             sequenced: checked.sequenced,
-            load: checked.load,
+            load: with_size(checked.load, bytes, topic, &catalog),
         };
         let operation = if checked.is_transactional {
             self.require_transactions()?;
@@ -277,6 +277,16 @@ fn check(
         is_append_time,
         is_transactional: batch.is_transactional(),
     })
+}
+
+/// Adds the size that a compacted topic's retention counts.
+fn with_size(load: ProducePayload, batch_bytes: u64, topic: &Topic, catalog: &Catalog) -> ProducePayload {
+    match load {
+        ProducePayload::Records { records } if topic.is_compacted() && catalog.has(Feature::ProducedBytes) => {
+            ProducePayload::SizedRecords { records, batch_bytes }
+        }
+        load => load,
+    }
 }
 
 fn check_size(topic: &Topic, what: &str, bytes: usize) -> Result<(), KafkaError> {

@@ -63,6 +63,7 @@ impl Operation {
     /// Returns the feature that the operation requires in addition to [`Feature::Topics`].
     pub(crate) fn needs(&self) -> Option<Feature> {
         match self {
+            _ if self.batch().is_some_and(Produce::is_sized) => Some(Feature::ProducedBytes),
             Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => None,
             Operation::Transaction { .. } => Some(Feature::Transactions),
             Operation::SetOffline { .. } | Operation::Advertise { .. } => Some(Feature::KafkaListeners),
@@ -109,6 +110,12 @@ record!(Produce {
     load
 });
 
+impl Produce {
+    fn is_sized(&self) -> bool {
+        matches!(self.load, ProducePayload::SizedRecords { .. })
+    }
+}
+
 /// The position of a batch in the sequence of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sequenced {
@@ -133,10 +140,17 @@ pub enum ProducePayload {
     },
     /// Decoded records, for command topics and compacted topics.
     Records { records: Vec<Record> },
+    /// Decoded records for a compacted topic, from level 5 on.
+    SizedRecords {
+        records: Vec<Record>,
+        /// The size of their batch, as the producer sent it.
+        batch_bytes: u64,
+    },
 }
 variants!(ProducePayload {
     1 Batch { count, bytes },
     2 Records { records },
+    3 SizedRecords { records, batch_bytes },
 });
 
 /// One record.

@@ -51,7 +51,13 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "kafka-import",
-        features: &[Feature::KafkaImports, Feature::RecordSummaries, Feature::ProducerIndex],
+        features: &[
+            Feature::KafkaImports,
+            Feature::RecordSummaries,
+            Feature::ProducerIndex,
+            Feature::SparseImports,
+            Feature::ProducedBytes,
+        ],
         run: |cluster| Box::pin(import_kafka(cluster)),
     },
     Step {

@@ -1,6 +1,7 @@
 //! Tests of topic migrations, and of the Kafka state that a takeover transfers.
 
 mod precopy;
+mod sizes;
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -2,7 +2,7 @@
 
 use client::wire::{ConsumerRecord, SettingRecord, TopicDefaults};
 use client::{Admin, Error};
-use machine::kafka::{BROKER_CONFIGS, is_partition};
+use machine::kafka::{BROKER_CONFIGS, Config, is_partition};
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{
     ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
@@ -65,6 +65,7 @@ pub(super) fn findings(
         findings.extend(layouts::findings(assessment, id, migration, source, context.level));
     }
     findings.extend(lower_levels(assessment, context.level));
+    findings.extend(uncompressed_retention(assessment, context.level));
     findings.extend(super::local_state::findings(assessment, source));
     findings
 }
@@ -263,6 +264,29 @@ fn unverified(assessment: Assessment<'_>, id: ChangeId, migration: &Migration, s
             name,
             message,
         ));
+    }
+    findings
+}
+
+/// Reports the compacted topics whose `retention.bytes` counts produced bytes in only one of the clusters.
+fn uncompressed_retention(assessment: Assessment<'_>, source: Level) -> Vec<Finding> {
+    let catalog = assessment.catalog;
+    let required = Feature::ProducedBytes.level();
+    let (cluster, when) = match (source >= required, catalog.has(Feature::ProducedBytes)) {
+        (true, false) => ("destination", "the switch"),
+        (false, true) => ("source", "a revert"),
+        (true, true) | (false, false) => return Vec::new(),
+    };
+    let mut findings = Vec::new();
+    for (name, topic) in &catalog.topics {
+        let is_limited = topic.is_compacted() && topic.retention(Config::RETENTION_BYTES).is_some();
+        if is_limited && catalog.maintained_copy(name).is_some() {
+            let message = format!(
+                "topic {name} can lose keys after {when}, because the {cluster} is below level {required}, where \
+                 retention.bytes counts uncompressed bytes: raise the topic's limit"
+            );
+            findings.push(Finding::new("different_setting", FindingStatus::Warning, name, message));
+        }
     }
     findings
 }
