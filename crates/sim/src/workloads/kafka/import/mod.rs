@@ -1,5 +1,7 @@
 //! The second cluster migrates from the first one's Kafka port, and switches when the Kafka workload has stopped.
 
+mod losses;
+
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
@@ -7,15 +9,20 @@ use client::wire::{KafkaMigrationRequest, KafkaSwitchRequest};
 use futures::future::try_join;
 use kafka::fetched::committed_records;
 use kafka::messages::{
-    Commit, Fetch, FetchPartition, ListGroups, Metadata, MetadataResponse, OffsetCommit, OffsetFetch, READ_COMMITTED,
+    Commit, Fetch, FetchPartition, ListGroups, ListOffsets, Metadata, MetadataResponse, OffsetCommit, OffsetFetch,
+    OffsetQuery, READ_COMMITTED,
 };
-use machine::Offset;
 use machine::kafka::Record;
+use machine::{Feature, Offset};
 
 use super::connection::{Connection, accept};
 use crate::fleet::{HTTP_PORT, KAFKA_PORT};
 use crate::oracles::watch::Finding;
 use crate::workloads::context::{Context, ensure};
+
+/// The group that commits just before the switch.
+const LAST_GROUP: &str = "last";
+const EARLIEST: i64 = -2;
 
 /// The committed records and the end of each partition, and the offsets of each group.
 #[derive(Debug, Default, PartialEq)]
@@ -39,20 +46,27 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
     let mut request = KafkaMigrationRequest::default();
     request.from = brokers(&context.target.addresses);
     request.exclude = ["ledger.*", "bench.*", machine::AUDIT_STREAM].map(str::to_owned).into();
+    let level = context.retry(|| target.level()).await.level;
+    let lists_losses = level >= Feature::SparseImports.level().0 && context.has(Feature::ProducedBytes).await;
+    if lists_losses {
+        losses::create_topics(context, &request.from).await;
+    }
     let plan = async { Ok(context.retry(|| target.plan_kafka_migration(&request)).await.change) };
     let (id, ()) = try_join(plan, super::run(context)).await?;
-    context.retry(|| commit_last_offset(context, &request.from)).await;
-    let switch = KafkaSwitchRequest::default();
-    let topics = context
-        .retry(|| target.switch_kafka_migration(id, &switch))
-        .await
-        .topics;
-    while !context.retry(|| target.migration_status(id)).await.stage.is_final() {
-        if let Err(error) = target.finalize(id, None).await {
-            context.record_error(error);
-            context.pause().await;
-        }
+    context.retry(|| commit_offset(context, &request.from, 1 << 40)).await;
+    let migration = losses::Migration {
+        context,
+        target,
+        id,
+        source: &request.from,
+    };
+    let mut switch = KafkaSwitchRequest::default();
+    if lists_losses {
+        switch.accept = migration.check_retention().await?;
     }
+    let switched = context.retry(|| target.switch_kafka_migration(id, &switch)).await;
+    let mut topics = switched.topics;
+    topics.remove(losses::COMPRESSED);
     let successor = brokers(&context.target.successor);
     let expected = context.retry(|| read(context, &request.from, &topics)).await;
     let found = context.retry(|| read(context, &successor, &topics)).await;
@@ -60,7 +74,17 @@ pub(in crate::workloads) async fn run(context: &Context) -> Result<(), Finding> 
         found == expected && !found.offsets.is_empty(),
         "a Kafka source and its copy are equal",
         || format!("expected {expected:?}, found {found:?}"),
-    )
+    )?;
+    if lists_losses {
+        migration.check_late_commit().await?;
+    }
+    while !context.retry(|| target.migration_status(id)).await.stage.is_final() {
+        if let Err(error) = target.finalize(id, lists_losses.then(|| "forced".to_owned())).await {
+            context.record_error(error);
+            context.pause().await;
+        }
+    }
+    Ok(())
 }
 
 async fn connect_to_leader(context: &Context, brokers: &[String]) -> anyhow::Result<(Connection, MetadataResponse)> {
@@ -77,13 +101,13 @@ async fn connect_to_leader(context: &Context, brokers: &[String]) -> anyhow::Res
 }
 
 /// Commits an offset that only the switch copies, because earlier copies are limited to the end of the partition.
-async fn commit_last_offset(context: &Context, brokers: &[String]) -> anyhow::Result<()> {
+async fn commit_offset(context: &Context, brokers: &[String], offset: i64) -> anyhow::Result<()> {
     let commit = Commit {
-        offset: 1 << 40,
+        offset,
         ..Commit::default()
     };
     let request = OffsetCommit {
-        group: "last".to_owned(),
+        group: LAST_GROUP.to_owned(),
         generation: -1,
         topics: vec![(super::TOPIC.to_owned(), vec![commit])],
         ..OffsetCommit::default()
@@ -135,13 +159,38 @@ async fn read(context: &Context, brokers: &[String], topics: &BTreeMap<String, S
     Ok(contents)
 }
 
+async fn start_of(leader: &mut Connection, topic: &str, partition: u32) -> anyhow::Result<Offset> {
+    let query = OffsetQuery {
+        partition,
+        time_ms: EARLIEST,
+        ..OffsetQuery::default()
+    };
+    let request = ListOffsets {
+        topics: vec![(topic.to_owned(), vec![query])],
+        ..ListOffsets::default()
+    };
+    let listed = leader
+        .call(&request)
+        .await?
+        .topics
+        .pop()
+        .and_then(|(_, mut all)| all.pop());
+    let listed = listed.context("ListOffsets returned no partition")?;
+    accept("ListOffsets", listed.code)?;
+    Ok(Offset(listed.offset.try_into()?))
+}
+
 /// Returns the latest record of each key, and all records without a key.
 async fn read_partition(
     leader: &mut Connection,
     topic: &str,
     partition: u32,
 ) -> anyhow::Result<(Vec<(Offset, Record)>, Offset)> {
-    let (mut records, mut next, bytes_max) = (Vec::<(Offset, Record)>::new(), Offset(0), 1 << 20);
+    let (mut records, mut next, bytes_max) = (
+        Vec::<(Offset, Record)>::new(),
+        start_of(leader, topic, partition).await?,
+        1 << 20,
+    );
     loop {
         let position = FetchPartition {
             partition,
