@@ -15,6 +15,8 @@ PROGRAMS = {
     "confluent-kafka": [sys.executable, HERE / "with_confluent.py"],
     "kafka-python": [sys.executable, HERE / "with_kafka_python.py"],
 }
+if not os.environ.get("SEACHANGE_BEFORE"):
+    PROGRAMS["confluent-848"] = ["env", "GROUP_PROTOCOL=consumer", *PROGRAMS["confluent-kafka"]]
 if shutil.which("kcat"):
     PROGRAMS["kcat"] = ["kcat", "-q", "-E", "-K|"]
 if Path(os.environ.get("NODE_PATH", ""), "kafkajs").exists():

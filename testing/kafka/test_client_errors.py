@@ -2,7 +2,7 @@
 
 import unittest
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 from harness import Cluster, until
 
 
@@ -21,12 +21,12 @@ class ClientErrors(unittest.TestCase):
         producer.flush(60)
         self.assertEqual(errors, ["_INVALID_DIFFERENT_RECORD", "INVALID_RECORD"] * 2)
 
-    def test_consumer_protocol_fails(self):
-        consumer = Consumer(self.config | {"group.id": "g", "group.protocol": "consumer"})
+    def test_share_consumer_fails(self):
+        consumer = ShareConsumer(self.config | {"group.id": "g"})
         consumer.subscribe(["t"])
-        with self.assertRaisesRegex(KafkaException, "ConsumerGroupHeartbeat"):
-            message = consumer.poll(30)
-            raise KafkaException(message and message.error())
+        with self.assertRaisesRegex(KafkaException, "ShareGroupHeartbeat"):
+            for _ in range(30):
+                consumer.poll(1)
 
     def test_reader_passes_expired_marker(self):
         producer = Producer(self.config | {"transactional.id": "x", "transaction.timeout.ms": 600_000})

@@ -114,12 +114,14 @@ class Pipeline:
         self.wait_for(range(self.limit), "read_committed", "the last input")
 
 
-def check_exactly_once(test, program, rounds):
+def check_exactly_once(test, program, rounds, setting=()):
     cluster = test.enterContext(Cluster())
     for name in "abc":
         cluster.start(name)
     for topic in ("input", "output"):
         cluster.run("topic", "create", topic, "--partitions", PARTITIONS)
+    if setting:
+        cluster.run("settings", "set", *setting)
     aborted = []
     with Pipeline(cluster, program) as pipeline:
         pipeline.wait_for_progress("the start")

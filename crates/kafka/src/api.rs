@@ -111,7 +111,7 @@ macro_rules! apis {
 }
 
 // Produce advertises versions 0 to 2, although their record formats are rejected. Otherwise, librdkafka does not compress
-// (KAFKA-18659). Only brokers use the versions of AddPartitionsToTxn after 3.
+// (KAFKA-18659). Only brokers use the versions of AddPartitionsToTxn after 3. ShareGroupHeartbeat only returns an error.
 apis! {
     0 Produce 0..=13 flexible 9 => ProduceResponse;
     1 Fetch 4..=18 flexible 12 => FetchResponse;
@@ -153,6 +153,8 @@ apis! {
     65 DescribeTransactions 0..=0 flexible 0 => DescribeTransactionsResponse;
     66 ListTransactions 0..=2 flexible 0 => ListTransactionsResponse;
     68 ConsumerGroupHeartbeat 0..=1 flexible 0 => ConsumerGroupHeartbeatResponse;
+    69 ConsumerGroupDescribe 0..=1 flexible 0 => ConsumerGroupDescribeResponse;
+    76 ShareGroupHeartbeat 1..=1 flexible 0 => ConsumerGroupHeartbeatResponse;
 }
 
 /// The header of a request.

@@ -151,6 +151,8 @@ fn every_version_matches_an_independent_implementation() {
         DescribeCluster DescribeClusterRequest DescribeClusterResponse,
         DescribeProducers DescribeProducersRequest DescribeProducersResponse,
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
+        ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+        ShareGroupHeartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
         DescribeTransactions DescribeTransactionsRequest DescribeTransactionsResponse,
         ListTransactions ListTransactionsRequest ListTransactionsResponse,
     }

@@ -17,4 +17,4 @@ mod wire;
 
 pub use api::{APIS, Api, Call, Header, Request, frame, frame_in, reencode_response, response, response_in};
 pub use api_names::api_name;
-pub use wire::{Error, Reader, Uuid, Version, Wire};
+pub use wire::{Error, Nested, Reader, Uuid, Version, Wire};

@@ -1,5 +1,6 @@
 """A consume-transform-produce loop with confluent-kafka, as test_exactly_once.py describes it."""
 
+import os
 import signal
 import sys
 from collections.abc import Callable
@@ -22,15 +23,16 @@ brokers, stall_at = sys.argv[1:]
 config = {"bootstrap.servers": brokers, "reconnect.backoff.max.ms": 200}
 producer = Producer(config | {"transactional.id": "copy"})
 retry(producer.init_transactions)
+protocol = os.environ.get("GROUP_PROTOCOL")
+membership = {"group.protocol": protocol} if protocol else {"session.timeout.ms": 3000, "heartbeat.interval.ms": 200}
 consumer = Consumer(
     config
+    | membership
     | {
         "group.id": "copy",
         "auto.offset.reset": "earliest",
         "enable.auto.commit": False,
         "isolation.level": "read_committed",
-        "session.timeout.ms": 3000,
-        "heartbeat.interval.ms": 200,
     }
 )
 consumer.subscribe(["input"])

@@ -1,12 +1,16 @@
 """confluent-kafka, as programs.py describes it."""
 
+import os
 import sys
 
 from confluent_kafka import Consumer, Producer
 
 brokers, topic, *group = sys.argv[1:]
 if group:
-    consumer = Consumer({"bootstrap.servers": brokers, "group.id": group[0], "auto.offset.reset": "earliest"})
+    config = {"bootstrap.servers": brokers, "group.id": group[0], "auto.offset.reset": "earliest"}
+    if protocol := os.environ.get("GROUP_PROTOCOL"):
+        config["group.protocol"] = protocol
+    consumer = Consumer(config)
     consumer.subscribe([topic])
     while True:
         if (record := consumer.poll(1)) and not record.error():

@@ -249,59 +249,66 @@ impl Connection {
 
     async fn dispatch(&mut self, header: Header, request: Request) -> Response {
         let broker = self.broker.clone();
+        macro_rules! respond {
+            ($response:expr) => {
+                broker.respond(&header, &$response)
+            };
+        }
         let frame = match request {
             Request::Produce(request) => return self.produce(header, request).await,
             Request::ApiVersions(request) => self.api_versions(header, &request),
-            Request::SaslHandshake(request) => broker.respond(&header, &self.sasl_handshake(&header, &request)),
+            Request::SaslHandshake(request) => respond!(self.sasl_handshake(&header, &request)),
             Request::SaslAuthenticate(request) => {
-                broker.respond(&header, &self.sasl_authenticate(&request.bytes).await)
+                respond!(self.sasl_authenticate(&request.bytes).await)
             }
-            Request::Metadata(request) => broker.respond(&header, &self.metadata(&header, request).await),
-            Request::DescribeCluster(request) => broker.respond(&header, &self.describe_cluster(request).await),
-            Request::DescribeLogDirs(request) => broker.respond(&header, &self.describe_log_dirs(request)),
-            Request::FindCoordinator(request) => broker.respond(&header, &self.find_coordinator(request).await),
-            Request::Fetch(request) => broker.respond(&header, &self.fetch(request).await),
-            Request::ListOffsets(request) => broker.respond(&header, &self.list_offsets(request).await),
+            Request::Metadata(request) => respond!(self.metadata(&header, request).await),
+            Request::DescribeCluster(request) => respond!(self.describe_cluster(request).await),
+            Request::DescribeLogDirs(request) => respond!(self.describe_log_dirs(request)),
+            Request::FindCoordinator(request) => respond!(self.find_coordinator(request).await),
+            Request::Fetch(request) => respond!(self.fetch(request).await),
+            Request::ListOffsets(request) => respond!(self.list_offsets(request).await),
             Request::OffsetForLeaderEpoch(request) => {
-                broker.respond(&header, &self.offset_for_leader_epoch(request).await)
+                respond!(self.offset_for_leader_epoch(request).await)
             }
-            Request::JoinGroup(request) => broker.respond(&header, &self.join_group(&header, request).await),
-            Request::SyncGroup(request) => broker.respond(&header, &self.sync_group(request).await),
-            Request::Heartbeat(request) => broker.respond(&header, &self.heartbeat(request).await),
-            Request::LeaveGroup(request) => broker.respond(&header, &self.leave_group(request).await),
-            Request::OffsetCommit(request) => broker.respond(&header, &self.offset_commit(request).await),
-            Request::OffsetFetch(request) => broker.respond(&header, &self.offset_fetch(request).await),
-            Request::OffsetDelete(request) => broker.respond(&header, &self.offset_delete(request).await),
-            Request::ConsumerGroupHeartbeat(_) => broker.respond(&header, &self.reject_consumer_protocol()),
-            Request::DescribeProducers(request) => broker.respond(&header, &self.describe_producers(request).await),
-            Request::ListGroups(request) => broker.respond(&header, &self.list_groups(request).await),
-            Request::DescribeGroups(request) => broker.respond(&header, &self.describe_groups(&header, request).await),
-            Request::DeleteGroups(request) => broker.respond(&header, &self.delete_groups(request).await),
-            Request::InitProducerId(request) => broker.respond(&header, &self.init_producer_id(&header, request).await),
+            Request::JoinGroup(request) => respond!(self.join_group(&header, request).await),
+            Request::SyncGroup(request) => respond!(self.sync_group(request).await),
+            Request::Heartbeat(request) => respond!(self.heartbeat(request).await),
+            Request::LeaveGroup(request) => respond!(self.leave_group(request).await),
+            Request::OffsetCommit(request) => respond!(self.offset_commit(request).await),
+            Request::OffsetFetch(request) => respond!(self.offset_fetch(request).await),
+            Request::OffsetDelete(request) => respond!(self.offset_delete(request).await),
+            Request::ConsumerGroupHeartbeat(request) => respond!(self.consumer_heartbeat(&header, request).await),
+            Request::ConsumerGroupDescribe(request) => respond!(self.describe_consumer_groups(request).await),
+            Request::ShareGroupHeartbeat(_) => respond!(self.reject_share_group()),
+            Request::DescribeProducers(request) => respond!(self.describe_producers(request).await),
+            Request::ListGroups(request) => respond!(self.list_groups(request).await),
+            Request::DescribeGroups(request) => respond!(self.describe_groups(&header, request).await),
+            Request::DeleteGroups(request) => respond!(self.delete_groups(request).await),
+            Request::InitProducerId(request) => respond!(self.init_producer_id(&header, request).await),
             Request::AddPartitionsToTxn(request) => {
-                broker.respond(&header, &self.add_partitions(&header, request).await)
+                respond!(self.add_partitions(&header, request).await)
             }
-            Request::AddOffsetsToTxn(request) => broker.respond(&header, &self.add_offsets(&header, request).await),
+            Request::AddOffsetsToTxn(request) => respond!(self.add_offsets(&header, request).await),
             Request::TxnOffsetCommit(request) => {
-                broker.respond(&header, &self.txn_offset_commit(&header, request).await)
+                respond!(self.txn_offset_commit(&header, request).await)
             }
-            Request::EndTxn(request) => broker.respond(&header, &self.end_transaction(&header, request).await),
-            Request::ListTransactions(request) => broker.respond(&header, &self.list_transactions(request).await),
+            Request::EndTxn(request) => respond!(self.end_transaction(&header, request).await),
+            Request::ListTransactions(request) => respond!(self.list_transactions(request).await),
             Request::DescribeTransactions(request) => {
-                broker.respond(&header, &self.describe_transactions(request).await)
+                respond!(self.describe_transactions(request).await)
             }
-            Request::CreateTopics(request) => broker.respond(&header, &self.create_topics(request).await),
-            Request::CreatePartitions(request) => broker.respond(&header, &self.create_partitions(request).await),
-            Request::DeleteTopics(request) => broker.respond(&header, &self.delete_topics(request).await),
-            Request::DeleteRecords(request) => broker.respond(&header, &self.delete_records(request).await),
-            Request::DescribeConfigs(request) => broker.respond(&header, &self.describe_configs(request).await),
-            Request::AlterConfigs(request) => broker.respond(&header, &self.alter_configs(request).await),
+            Request::CreateTopics(request) => respond!(self.create_topics(request).await),
+            Request::CreatePartitions(request) => respond!(self.create_partitions(request).await),
+            Request::DeleteTopics(request) => respond!(self.delete_topics(request).await),
+            Request::DeleteRecords(request) => respond!(self.delete_records(request).await),
+            Request::DescribeConfigs(request) => respond!(self.describe_configs(request).await),
+            Request::AlterConfigs(request) => respond!(self.alter_configs(request).await),
             Request::IncrementalAlterConfigs(request) => {
-                broker.respond(&header, &self.incremental_alter_configs(request).await)
+                respond!(self.incremental_alter_configs(request).await)
             }
-            Request::DescribeAcls(request) => broker.respond(&header, &self.describe_acls(request).await),
-            Request::CreateAcls(request) => broker.respond(&header, &self.create_acls(request).await),
-            Request::DeleteAcls(request) => broker.respond(&header, &self.delete_acls(request).await),
+            Request::DescribeAcls(request) => respond!(self.describe_acls(request).await),
+            Request::CreateAcls(request) => respond!(self.create_acls(request).await),
+            Request::DeleteAcls(request) => respond!(self.delete_acls(request).await),
         };
         Box::pin(ready(Ok(frame)))
     }

@@ -12,6 +12,8 @@ use super::leader_epoch::EpochPolicy;
 /// transaction.
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_VERSION: i16 = 2;
+/// Version 1 of this feature is the consumer protocol (KIP-848).
+const GROUP_FEATURE: &str = "group.version";
 
 impl Connection {
     /// Builds the response frame. For an unsupported request version, it uses version 0 so that the client can retry
@@ -27,8 +29,13 @@ impl Connection {
             apis: apis.collect(),
             ..Default::default()
         };
-        if self.broker.cluster.catalog().has(Feature::Transactions) {
-            let (name, max) = (TRANSACTION_FEATURE.to_owned(), TRANSACTION_VERSION);
+        let catalog = self.broker.cluster.catalog();
+        let features = [
+            (Feature::Transactions, TRANSACTION_FEATURE, TRANSACTION_VERSION),
+            (Feature::ConsumerProtocol, GROUP_FEATURE, 1),
+        ];
+        for (_, name, max) in features.into_iter().filter(|(feature, ..)| catalog.has(*feature)) {
+            let name = name.to_owned();
             response.supported_features.push(SupportedFeature {
                 name: name.clone(),
                 min: 1,
@@ -37,7 +44,7 @@ impl Connection {
             response
                 .finalized_features
                 .push(FinalizedFeature { name, max, min: max });
-            response.features_epoch = 1;
+            response.features_epoch = response.finalized_features.len() as i64;
         }
         if !(0..=ApiVersions::API.max).contains(&header.version) {
             (header.version, response.code) = (0, Code::UNSUPPORTED_VERSION);

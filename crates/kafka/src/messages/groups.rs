@@ -4,7 +4,7 @@ use bytes::Bytes;
 use machine::kafka::Code;
 
 use super::{ByTopic, Outcome};
-use crate::wire::{NullStruct, Uuid, messages};
+use crate::wire::{Nested, Uuid, messages};
 
 messages! {
     JoinGroup {
@@ -119,7 +119,7 @@ messages! {
         member_epoch: i32,
         instance: Option<String>,
         rack: Option<String>,
-        rebalance_ms: i32,
+        rebalance_ms: i32 = -1,
         topics: Option<Vec<String>>,
         topic_pattern: Option<String> [1..],
         assignor: Option<String>,
@@ -131,7 +131,44 @@ messages! {
         member: Option<String>,
         member_epoch: i32,
         interval_ms: i32,
-        assignment: NullStruct,
+        assignment: Option<Nested<MemberAssignment>>,
+    }
+    MemberAssignment { topics: Vec<(Uuid, Vec<u32>)> }
+
+    ConsumerGroupDescribe { groups: Vec<String>, with_operations: bool }
+    ConsumerGroupDescribeResponse { throttle_ms: i32, groups: Vec<DescribedConsumerGroup> }
+    DescribedConsumerGroup {
+        outcome: Outcome,
+        group: String,
+        state: String,
+        epoch: i32,
+        assignment_epoch: i32,
+        assignor: String,
+        members: Vec<DescribedConsumer>,
+        operations: i32 = i32::MIN,
+    }
+    DescribedConsumer {
+        member: String,
+        instance: Option<String>,
+        rack: Option<String>,
+        member_epoch: i32,
+        client: String,
+        host: String,
+        topics: Vec<String>,
+        topic_pattern: Option<String>,
+        assignment: Nested<DescribedAssignment>,
+        target: Nested<DescribedAssignment>,
+        member_type: i8 [1..] = -1,
+    }
+    DescribedAssignment { topics: Vec<AssignedTopic> }
+    AssignedTopic { id: Uuid, name: String, partitions: Vec<u32> }
+
+    ShareGroupHeartbeat {
+        group: String,
+        member: String,
+        member_epoch: i32,
+        rack: Option<String>,
+        topics: Option<Vec<String>>,
     }
 
     // The start of a consumer's subscription.

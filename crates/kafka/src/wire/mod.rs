@@ -199,17 +199,32 @@ pub trait Wire: Sized {
     }
 }
 
-/// A nullable struct that is always null.
+/// A struct that is a field of another one, and has its own tagged fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NullStruct;
+pub struct Nested<T>(pub T);
 
-impl Wire for NullStruct {
+impl<T: Wire> Wire for Nested<T> {
     fn read(reader: &mut Reader, version: Version) -> Result<Self, Error> {
-        i8::read(reader, version).map(|_| NullStruct)
+        T::read_whole(reader, version).map(Nested)
     }
 
     fn write(&self, out: &mut Vec<u8>, version: Version) {
-        (-1_i8).write(out, version);
+        self.0.write_whole(out, version);
+    }
+}
+
+/// A nullable struct starts with a byte that is negative for null.
+impl<T: Wire> Wire for Option<Nested<T>> {
+    fn read(reader: &mut Reader, version: Version) -> Result<Self, Error> {
+        let is_present = i8::read(reader, version)? >= 0;
+        is_present.then(|| Nested::read(reader, version)).transpose()
+    }
+
+    fn write(&self, out: &mut Vec<u8>, version: Version) {
+        self.as_ref().map_or(-1_i8, |_| 1).write(out, version);
+        if let Some(value) = self {
+            value.write(out, version);
+        }
     }
 }
 

@@ -66,8 +66,8 @@ impl<A: Sample, B: Sample> Sample for (A, B) {
     }
 }
 
-impl Sample for super::NullStruct {
-    fn sample(_: &mut Numbers) -> Self {
-        super::NullStruct
+impl<T: Sample> Sample for super::Nested<T> {
+    fn sample(numbers: &mut Numbers) -> Self {
+        super::Nested(T::sample(numbers))
     }
 }

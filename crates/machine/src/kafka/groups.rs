@@ -30,6 +30,33 @@ impl ApplyContext<'_, '_> {
                 Code::GROUP_AUTHORIZATION_FAILED,
             )?;
         }
+        let uses_consumer_protocol = self.machine.kafka.consumer_groups.contains_key(name);
+        match step {
+            GroupStep::Heartbeat { heartbeat } => self.consumer_heartbeat(name, &heartbeat),
+            GroupStep::Suspend { id, instance } => {
+                self.update_consumer_group(name, |group| group.suspend(id, instance))
+            }
+            GroupStep::Leave { id, instance } if uses_consumer_protocol => {
+                self.update_consumer_group(name, |group| group.leave(id, &instance))
+            }
+            GroupStep::Evict { members } if uses_consumer_protocol => self.update_consumer_group(name, |group| {
+                group.evict(&members);
+                Ok(())
+            }),
+            GroupStep::Join { .. } if uses_consumer_protocol => {
+                if self.machine.kafka.has_members(name) {
+                    return Err(Code::INCONSISTENT_GROUP_PROTOCOL.into());
+                }
+                let generation = self.update_group(caller, name, step)?;
+                self.replace_consumer_group(name, None)?;
+                Ok(generation)
+            }
+            step => self.update_group(caller, name, step),
+        }
+    }
+
+    /// Applies a step of the classic protocol, or one that both protocols share.
+    fn update_group(&mut self, caller: Option<&Caller>, name: &str, step: GroupStep) -> Result<u64, OperationError> {
         let limits = self.machine.catalog.group_limits();
         let has_group_limits = self.machine.catalog.has(Feature::GroupLimits);
         let bytes_max = bytes_max(&step, limits.group_bytes);
@@ -51,11 +78,12 @@ impl ApplyContext<'_, '_> {
             GroupStep::Evict { members } => group.evict(&members),
             GroupStep::Settle { generation } => group.settle(generation),
             GroupStep::Commit { by, offsets } => {
-                may_commit(&group, by.as_ref(), &offsets)?;
+                self.may_commit(name, &group, by.as_ref(), &offsets)?;
                 moves = self.checked_moves(caller, name, &mut group, offsets.clone())?;
                 committed = offsets;
             }
             GroupStep::Delete => return self.delete_group(caller, name, before.as_deref()).map(|()| 0),
+            GroupStep::Heartbeat { .. } | GroupStep::Suspend { .. } => return Err(Code::UNKNOWN_MEMBER_ID.into()),
         }
         let generation = u64::from(group.generation) + u64::from(group.is_joining());
         // Empty groups are limited only by their offsets, so a group without members or offsets is not created.
@@ -85,8 +113,7 @@ impl ApplyContext<'_, '_> {
         let (groups, max) = (&self.machine.kafka.groups, self.machine.catalog.group_limits().groups);
         let is_one_more = if self.machine.catalog.has(Feature::GroupLimits) {
             let is_active = |group: &Group| !group.members.is_empty();
-            let active = || groups.values().filter(|group| is_active(group)).count();
-            is_active(group) && !before.is_some_and(is_active) && groups.size() >= max && active() >= max
+            is_active(group) && !before.is_some_and(is_active) && self.machine.kafka.has_active_groups(max)
         } else {
             before.is_none() && groups.size() >= max
         };
@@ -105,6 +132,24 @@ impl ApplyContext<'_, '_> {
         Err(Code::GROUP_MAX_SIZE_REACHED.with_reason(reason))
     }
 
+    fn may_commit(&self, name: &str, group: &Group, by: Option<&Identity>, offsets: &[Committed]) -> Result<(), Code> {
+        let state = &self.machine.kafka;
+        match (by, state.consumer_groups.get(name)) {
+            (Some(by), Some(group)) => group.check_commit(by, offsets),
+            (Some(by), None) => {
+                group.current(by)?;
+                (group.phase != Phase::Assigning)
+                    .then_some(())
+                    .ok_or(Code::REBALANCE_IN_PROGRESS)
+            }
+            // For deleted offsets, the coordinator has already checked that no member subscribes to their topics.
+            (None, _) if !state.has_members(name) || offsets.iter().all(|committed| committed.offset.is_none()) => {
+                Ok(())
+            }
+            (None, _) => Err(Code::UNKNOWN_MEMBER_ID),
+        }
+    }
+
     /// Checks that a transaction may commit these offsets. The commit itself cannot fail.
     pub(super) fn check_staged_offsets(
         &self,
@@ -116,8 +161,14 @@ impl ApplyContext<'_, '_> {
         self.require_group(caller, name)?;
         let group = self.machine.kafka.groups.get(name);
         let mut group = group.map(|group| Group::clone(group)).unwrap_or_default();
-        if let Some(member) = member {
-            group.current(member)?;
+        match (member, self.machine.kafka.consumer_groups.get(name)) {
+            // Producers know only the classic protocol's error for an outdated member.
+            (Some(member), Some(group)) => group.check_commit(member, &offsets).map_err(|code| match code {
+                Code::STALE_MEMBER_EPOCH => Code::ILLEGAL_GENERATION,
+                code => code,
+            })?,
+            (Some(member), None) => group.current(member).map(drop)?,
+            (None, _) => {}
         }
         self.checked_moves(caller, name, &mut group, offsets).map(drop)
     }
@@ -225,7 +276,7 @@ impl ApplyContext<'_, '_> {
         let has_offsets =
             consumers.named(name).next().is_some() || self.machine.kafka.staged_offsets(name).next().is_some();
         match group {
-            Some(group) if !group.members.is_empty() => return Err(Code::NON_EMPTY_GROUP.into()),
+            Some(_) if self.machine.kafka.has_members(name) => return Err(Code::NON_EMPTY_GROUP.into()),
             None if !has_offsets => return Err(Code::GROUP_ID_NOT_FOUND.into()),
             Some(_) | None => {}
         }
@@ -254,7 +305,7 @@ impl ApplyContext<'_, '_> {
         let consumers = self.machine.consumers().named(name);
         let committed = consumers.map(|(_, consumer)| consumer.committed).max();
         let left = match committed {
-            _ if !group.members.is_empty() => Expiry::RECHECK_MS,
+            _ if self.machine.kafka.has_members(name) => Expiry::RECHECK_MS,
             Some(committed) => self.left_ms(committed.max(group.changed), limits::GROUP_IDLE_MS_MAX),
             None => 0,
         };
@@ -283,6 +334,7 @@ impl ApplyContext<'_, '_> {
         let streams = consumers.filter(|(stream, _)| with_offset_in(stream));
         let moves = streams.map(|(stream, _)| (stream.to_owned(), None)).collect();
         self.move_consumers(name, moves);
+        self.replace_consumer_group(name, None)?;
         self.machine.kafka.groups.remove(name);
         self.delete(&Kind::Group.key(&[name.as_bytes()]))
     }
@@ -298,25 +350,12 @@ pub(super) fn check_name(name: &str) -> Result<(), Code> {
 fn bytes_max(step: &GroupStep, group_bytes: usize) -> usize {
     match step {
         GroupStep::Join { is_new: true, .. } => group_bytes / 2,
-        GroupStep::Join { .. } | GroupStep::Assign { .. } => group_bytes,
+        GroupStep::Join { .. } | GroupStep::Assign { .. } | GroupStep::Heartbeat { .. } => group_bytes,
         GroupStep::Commit { .. }
         | GroupStep::Leave { .. }
         | GroupStep::Evict { .. }
         | GroupStep::Settle { .. }
+        | GroupStep::Suspend { .. }
         | GroupStep::Delete => usize::MAX,
-    }
-}
-
-fn may_commit(group: &Group, by: Option<&Identity>, offsets: &[Committed]) -> Result<(), Code> {
-    match by {
-        Some(by) => {
-            group.current(by)?;
-            (group.phase != Phase::Assigning)
-                .then_some(())
-                .ok_or(Code::REBALANCE_IN_PROGRESS)
-        }
-        // For deleted offsets, the coordinator has already checked that no member subscribes to their topics.
-        None if group.members.is_empty() || offsets.iter().all(|committed| committed.offset.is_none()) => Ok(()),
-        None => Err(Code::UNKNOWN_MEMBER_ID),
     }
 }

@@ -9,6 +9,7 @@ mod cleaning;
 mod commands;
 mod compacted;
 mod config;
+mod consumer_groups;
 mod copy;
 mod defaults;
 mod digests;
@@ -38,6 +39,9 @@ pub use copy::{BatchRead, CLIENT_STATE_PREFIX, TopicDifference};
 pub use defaults::BROKER_CONFIGS;
 pub use model::brokers::{Brokers, Listeners};
 pub use model::code::{Code, KafkaError, OperationResult};
+pub use model::consumer_group::{
+    Assignor, ConsumerGroup, ConsumerHeartbeat, ConsumerMember, MemberProfile, PartitionId, SubscribedTopic,
+};
 pub use model::group::{Group, Identity, Member, Phase};
 pub use model::operation::{
     Cleaning, Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::ApplyContext;
+use super::model::consumer_group::ConsumerGroup;
 use super::model::state::State;
 use super::model::transaction::Transaction;
 use crate::log::codec::Codec;
@@ -51,6 +52,10 @@ pub(super) enum Kind {
     ProducerIndex = 16,
     /// Replaces `Newest` from level 4 on, in a partition that has no such row. A key shorter than its SHA-256 is stored as it is.
     NewestByKey = 17,
+    /// The name of a group that uses the consumer protocol. The value has no members.
+    ConsumerGroup = 18,
+    /// The name of such a group, a zero byte, and a member's id.
+    ConsumerMember = 19,
 }
 
 impl Kind {
@@ -88,12 +93,25 @@ impl State {
             partition_transactions: shared(by_name(rows, Kind::PartitionTransactions)?),
             brokers: Arc::new(read(rows, &Kind::Brokers.key(&[]))?.unwrap_or_default()),
             groups: shared(by_name(rows, Kind::Group)?),
+            consumer_groups: shared(consumer_groups(rows)?),
             append_times: shared(by_name(rows, Kind::AppendTimes)?),
             extents: by_name(rows, Kind::Extent)?.into_iter().collect(),
             digests: by_name(rows, Kind::Digest)?.into_iter().collect(),
             expiry_next: super::cleaning::expiry_next(rows)?,
         })
     }
+}
+
+fn consumer_groups(rows: &dyn StateRead) -> Result<BTreeMap<String, ConsumerGroup>, StateError> {
+    let mut groups = by_name::<ConsumerGroup>(rows, Kind::ConsumerGroup)?;
+    for (key, member) in by_name(rows, Kind::ConsumerMember)? {
+        if let Some((name, id)) = key.split_once('\0')
+            && let Some(group) = groups.get_mut(name)
+        {
+            group.members.insert(id.to_owned(), Arc::new(member));
+        }
+    }
+    Ok(groups)
 }
 
 fn open_transactions(rows: &dyn StateRead) -> Result<BTreeMap<String, Transaction>, StateError> {

@@ -86,6 +86,9 @@ settings! {
     /// The time within which each node erases deleted and replaced values from its files. A stored reply is kept for at least a
     /// quarter of this time. Requires level 5.
     ErasureSeconds = 19, "erasure-seconds", 10..=366 * 24 * 3600;
+    /// The time after which a Kafka consumer with `group.protocol=consumer` is removed from its group if it sends no
+    /// heartbeat. The default is 45 seconds. Requires level 5.
+    ConsumerSessionSeconds = 20, "consumer-session-seconds", 1..=30 * 60;
 }
 
 impl Setting {
@@ -101,6 +104,7 @@ impl Setting {
             Setting::StandbyLagMaxMs => Some(Feature::Standbys),
             Setting::Voters => Some(Feature::Topology),
             Setting::ErasureSeconds => Some(Feature::Erasure),
+            Setting::ConsumerSessionSeconds => Some(Feature::ConsumerProtocol),
             _ => None,
         }
     }

@@ -5,18 +5,27 @@ use std::sync::Arc;
 
 use kafka::Header;
 use kafka::messages::{
-    ConsumerGroupHeartbeatResponse, DeleteGroups, DeleteGroupsResponse, DescribeGroups, DescribeGroupsResponse,
-    DescribedGroup, DescribedMember, ListGroups, ListGroupsResponse, ListedGroup,
+    DeleteGroups, DeleteGroupsResponse, DescribeGroups, DescribeGroupsResponse, DescribedGroup, DescribedMember,
+    ListGroups, ListGroupsResponse, ListedGroup,
 };
 use machine::kafka::{Code, Group, GroupStep, Phase};
 use machine::{Acl, AclResource};
 
+use super::consumer_describe;
 use super::coordinator::as_coordinator;
 use crate::kafka::connection::Connection;
 use crate::kafka::{Broker, distinct};
 
-/// The type of all groups.
+/// The types of groups, which are named after their protocols.
 const CLASSIC: &str = "classic";
+const CONSUMER: &str = "consumer";
+const STATES: [&str; 5] = [
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Reconciling",
+    "Stable",
+];
 /// The first version of DescribeGroups that returns an error for an unknown group.
 const NOT_FOUND_SINCE: i16 = 6;
 
@@ -34,22 +43,31 @@ impl Connection {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
         let mut groups = BTreeMap::new();
-        if lists == Ok(true) && passes(&request.types, CLASSIC) {
+        let state = self.broker.topics.state().1;
+        if lists == Ok(true) {
             let (consumers, empty) = (self.broker.cluster.consumers(), Arc::<Group>::default());
             groups.extend(consumers.iter().map(|(_, name, _)| (name.to_owned(), empty.clone())));
-            let stored = self.broker.topics.state().1.groups;
-            groups.extend(stored.iter().map(|(name, group)| (name.clone(), group.clone())));
+            groups.extend(state.groups.iter().map(|(name, group)| (name.clone(), group.clone())));
         }
-        let phases = [Phase::Empty, Phase::Joining, Phase::Assigning, Phase::Stable].map(state_of);
-        let states = Vec::from_iter(phases.into_iter().filter(|state| passes(&request.states, state)));
+        let states = Vec::from_iter(STATES.into_iter().filter(|state| passes(&request.states, state)));
+        let types = Vec::from_iter(
+            [CLASSIC, CONSUMER]
+                .into_iter()
+                .filter(|name| passes(&request.types, name)),
+        );
         let sees_all = self.may_describe(AclResource::Cluster, Acl::CLUSTER);
         groups.retain(|name, _| sees_all || self.may_describe(AclResource::Group, name));
-        groups.retain(|_, group| states.contains(&state_of(group.phase)));
-        let listed = groups.into_iter().map(|(name, group)| ListedGroup {
-            group: name,
-            protocol_type: group.protocol_type.clone(),
-            state: state_of(group.phase).to_owned(),
-            group_type: CLASSIC.to_owned(),
+        let listed = groups.into_iter().filter_map(|(name, group)| {
+            let (group_type, state) = match state.consumer_groups.get(&name) {
+                Some(group) => (CONSUMER, consumer_describe::state_of(group)),
+                None => (CLASSIC, state_of(group.phase)),
+            };
+            (types.contains(&group_type) && states.contains(&state)).then(|| ListedGroup {
+                group: name,
+                protocol_type: group.protocol_type.clone(),
+                state: state.to_owned(),
+                group_type: group_type.to_owned(),
+            })
         });
         ListGroupsResponse {
             throttle_ms: 0,
@@ -66,8 +84,9 @@ impl Connection {
         let fresh = self.broker.fresh().await.map_err(as_coordinator);
         let groups = distinct(request.groups).into_iter().map(|name| {
             let fresh = fresh.clone().and(self.require_describe(AclResource::Group, &name));
+            let is_classic = !self.broker.topics.state().1.consumer_groups.contains_key(&name);
             let mut described = match self.broker.group(&name) {
-                Some(group) if fresh.is_ok() => describe(&group),
+                Some(group) if fresh.is_ok() && is_classic => describe(&group),
                 Some(_) | None => DescribedGroup {
                     code: Code::of(&fresh),
                     state: "Dead".to_owned(),
@@ -75,8 +94,8 @@ impl Connection {
                 },
             };
             if described.state == "Dead" && fresh.is_ok() && header.version >= NOT_FOUND_SINCE {
-                (described.code, described.message) =
-                    (Code::GROUP_ID_NOT_FOUND, Some("the group does not exist".into()));
+                described.code = Code::GROUP_ID_NOT_FOUND;
+                described.message = Some("the group does not exist, or uses the consumer protocol".into());
             }
             if request.with_operations {
                 described.operations = self.authorized_operations(AclResource::Group, &name);
@@ -87,16 +106,6 @@ impl Connection {
         DescribeGroupsResponse {
             throttle_ms: 0,
             groups: groups.collect(),
-        }
-    }
-
-    /// Rejects a consumer of KIP-848. If the API were not advertised, librdkafka would wait for it without an error.
-    pub(in crate::kafka) fn reject_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
-        let reason = "group.protocol=consumer is not supported: set group.protocol=classic";
-        self.broker.log_rejected(self.transport.peer, reason);
-        ConsumerGroupHeartbeatResponse {
-            outcome: Err::<(), _>(Code::UNSUPPORTED_VERSION.with_reason(reason)).into(),
-            ..Default::default()
         }
     }
 

@@ -8,10 +8,12 @@ use std::time::Duration;
 use environment::{Instant, timeout};
 use machine::Term;
 use machine::kafka::{
-    Code, Group, GroupStep, KafkaError, Operation, OperationResult, Phase, Request, group_permission,
+    Code, ConsumerMember, Group, GroupStep, KafkaError, Operation, OperationResult, Phase, Request, group_permission,
 };
 use parking_lot::Mutex;
 
+use super::consumer_timers::{ConsumerTimers, session_timeout};
+use super::patterns::PatternCache;
 use crate::kafka::Broker;
 use crate::kafka::batcher::await_result;
 use crate::kafka::connection::Connection;
@@ -22,13 +24,17 @@ const TICK: Duration = Duration::from_millis(100);
 const INITIAL_REBALANCE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(in crate::kafka) struct Coordinator(Mutex<CoordinatorState>);
+pub(in crate::kafka) struct Coordinator {
+    state: Mutex<CoordinatorState>,
+    pub(super) patterns: PatternCache,
+}
 
 #[derive(Default)]
 struct CoordinatorState {
     /// The term in which this node is the coordinator. It is set only after the node has caught up with the log.
     term: Option<Term>,
     groups: BTreeMap<String, GroupTimers>,
+    consumers: ConsumerTimers,
 }
 
 #[derive(Default)]
@@ -114,15 +120,15 @@ impl Broker {
     /// reject a member whose join it has not applied yet.
     pub(in crate::kafka) async fn ensure_coordinator(&self) -> Result<(), KafkaError> {
         if !self.is_leader() {
-            *self.coordinator.0.lock() = CoordinatorState::default();
+            *self.coordinator.state.lock() = CoordinatorState::default();
             return Err(Code::NOT_COORDINATOR.into());
         }
         let term = Some(self.cluster.status().term);
-        if self.coordinator.0.lock().term != term {
+        if self.coordinator.state.lock().term != term {
             self.fresh().await.map_err(as_coordinator)?;
-            *self.coordinator.0.lock() = CoordinatorState {
+            *self.coordinator.state.lock() = CoordinatorState {
                 term,
-                groups: BTreeMap::new(),
+                ..CoordinatorState::default()
             };
         }
         Ok(())
@@ -140,8 +146,13 @@ impl Broker {
     }
 
     fn due(&self) -> Vec<Operation> {
-        let (groups, watched) = (self.topics.state().1.groups, &mut self.coordinator.0.lock().groups);
+        let state = self.topics.state().1;
+        let session = session_timeout(&self.cluster.catalog());
+        let coordinator = &mut *self.coordinator.state.lock();
         let now = self.environment.clock.now();
+        let evictions = coordinator.consumers.due(&state, session, now);
+        let groups = state.groups;
+        let watched = &mut coordinator.groups;
         watched.retain(|name, _| groups.get(name).is_some_and(|group| !group.members.is_empty()));
         let due = groups
             .iter()
@@ -153,11 +164,22 @@ impl Broker {
                     step,
                 })
             });
-        due.collect()
+        due.chain(evictions).collect()
+    }
+
+    /// Returns a member of the consumer protocol.
+    pub(super) fn consumer(&self, group: &str, member: &str) -> Option<Arc<ConsumerMember>> {
+        let groups = self.topics.state().1.consumer_groups;
+        groups.get(group)?.members.get(member).cloned()
+    }
+
+    pub(super) fn record_consumer_heartbeat(&self, group: &str, member: &str) {
+        let timers = &mut self.coordinator.state.lock().consumers;
+        timers.record_heartbeat(group, member, self.environment.clock.now());
     }
 
     pub(in crate::kafka) fn record_heartbeat(&self, group: &str, member: &str) {
-        let mut watched = self.coordinator.0.lock();
+        let mut watched = self.coordinator.state.lock();
         if let Some(heard) = watched
             .groups
             .get_mut(group)

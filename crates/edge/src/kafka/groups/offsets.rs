@@ -26,10 +26,7 @@ impl Connection {
         // Reject non-members here. Apply treats a negative offset as a deletion, which does not require membership.
         let is_outsider = by.is_none()
             && self.broker.ensure_coordinator().await.is_ok()
-            && self
-                .broker
-                .group(&request.group)
-                .is_some_and(|group| !group.members.is_empty());
+            && self.broker.topics.state().1.has_members(&request.group);
         let update = map_partitions(request.topics, |_, commit| {
             let update = match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
                 _ if is_outsider => Err(Code::UNKNOWN_MEMBER_ID),
@@ -68,6 +65,9 @@ impl Connection {
         self.broker.ensure_coordinator().await?;
         let group = self.broker.group(name).ok_or(Code::GROUP_ID_NOT_FOUND)?;
         let mut topics = BTreeSet::new();
+        if let Some(group) = self.broker.topics.state().1.consumer_groups.get(name) {
+            topics.extend(group.topics.keys().cloned());
+        }
         for (_, bytes) in group.members.values().flat_map(|member| &member.protocols) {
             let subscription = Subscription::read(&mut Reader::new(bytes.clone()), Version::FIXED).ok();
             let subscription = subscription.filter(|_| group.protocol_type == "consumer");
@@ -134,7 +134,8 @@ impl Connection {
             let code = Code::of(
                 &fresh
                     .clone()
-                    .and(self.require_describe(AclResource::Group, &query.group)),
+                    .and(self.require_describe(AclResource::Group, &query.group))
+                    .and_then(|()| Ok(self.check_member(&query)?)),
             );
             self.offsets_of(query, request.requires_stable, code)
         };
@@ -168,6 +169,18 @@ impl Connection {
             });
         }
         response
+    }
+
+    /// Checks the member that requests offsets, which only the consumer protocol names.
+    fn check_member(&self, query: &GroupQuery) -> Result<(), Code> {
+        let groups = self.broker.topics.state().1.consumer_groups;
+        let id = query.member.as_deref().unwrap_or_default();
+        let is_member = !id.is_empty() || query.member_epoch >= 0;
+        let Some(group) = groups.get(&query.group).filter(|_| is_member) else {
+            return Ok(());
+        };
+        let is_current = group.member(id, &None)?.epoch.cast_signed() == query.member_epoch;
+        is_current.then_some(()).ok_or(Code::STALE_MEMBER_EPOCH)
     }
 
     fn offsets_of(&self, query: GroupQuery, requires_stable: bool, code: Code) -> GroupOffsets {

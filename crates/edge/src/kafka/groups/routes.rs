@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use client::wire::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
+use client::wire::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupType, GroupsParameters};
 use kafka::messages::ByTopic;
 use kafka::{Reader, Version, Wire};
-use machine::kafka::{Group, Member, Phase};
+use machine::kafka::{ConsumerGroup, Group, Member, Phase, State};
 use machine::{Catalog, StreamStatus};
 
 use crate::codes::ApiError;
@@ -44,8 +44,7 @@ pub(crate) async fn list(api: Api, UrlQuery(parameters): UrlQuery<GroupsParamete
 
 fn records(api: &Api, parameters: &GroupsParameters) -> Vec<GroupRecord> {
     let is_wanted = |name: &str| parameters.name.as_ref().is_none_or(|wanted| wanted == name);
-    let groups = api.topics.as_ref().map(|topics| topics.state().1.groups);
-    let groups = groups.unwrap_or_default();
+    let state = api.topics.as_ref().map(|topics| topics.state().1).unwrap_or_default();
     // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
     let (catalog, streams) = (api.cluster.catalog(), api.cluster.streams());
@@ -63,40 +62,54 @@ fn records(api: &Api, parameters: &GroupsParameters) -> Vec<GroupRecord> {
         let partitions = positions.entry(name.to_owned()).or_default();
         partitions.insert(stream.to_owned(), partition);
     }
-    for (name, group) in groups.iter().filter(|(name, _)| is_wanted(name)) {
+    for (name, group) in state.groups.iter().filter(|(name, _)| is_wanted(name)) {
         let partitions = positions.entry(name.clone()).or_default();
-        add_assignments(partitions, group, &catalog, &plain, &streams);
+        let owners = match state.consumer_groups.get(name) {
+            Some(group) => consumer_owners(group, &catalog),
+            None => classic_owners(group, &catalog),
+        };
+        for (stream, id) in owners {
+            let status = streams.get(&stream).copied().unwrap_or_default();
+            let uncommitted = |stream: &String| partition(&plain, stream, status);
+            partitions.entry(stream).or_insert_with_key(uncommitted).member = Some(id.clone());
+        }
     }
 
-    let records = positions.into_iter().map(|(name, partitions)| {
-        let group = groups.get(&name).map(|group| &**group);
-        record(name, group, partitions.into_values().collect())
-    });
+    let records = positions
+        .into_iter()
+        .map(|(name, partitions)| record(name, &state, partitions.into_values().collect()));
     let reads = |group: &GroupRecord, topic: &str| group.partitions.iter().any(|partition| partition.topic == topic);
     records
         .filter(|group| parameters.topic.as_deref().is_none_or(|topic| reads(group, topic)))
         .collect()
 }
 
-/// Records the member to which each partition is assigned, and adds the partitions that have no committed offset.
-fn add_assignments(
-    partitions: &mut BTreeMap<String, GroupPartition>,
-    group: &Group,
-    catalog: &Catalog,
-    plain: &TopicPartitions<'_>,
-    streams: &BTreeMap<String, StreamStatus>,
-) {
+/// Returns the stream of each assigned partition, with the id of its member.
+fn classic_owners<'g>(group: &'g Group, catalog: &Catalog) -> Vec<(String, &'g String)> {
     // Other protocols, such as that of Kafka Connect, do not assign partitions.
-    if group.protocol_type != "consumer" {
-        return;
+    let members = group.members.iter().filter(|_| group.protocol_type == "consumer");
+    let owners = members.flat_map(|(id, member)| {
+        let streams = assigned_streams(member, catalog);
+        streams.into_iter().map(move |stream| (stream, id))
+    });
+    owners.collect()
+}
+
+/// Like [`classic_owners`]. A partition belongs to a member until that member has released it.
+fn consumer_owners<'g>(group: &'g ConsumerGroup, catalog: &Catalog) -> Vec<(String, &'g String)> {
+    let sources = group
+        .topics
+        .iter()
+        .map(|(name, topic)| (topic.id, catalog.source(name)));
+    let sources: BTreeMap<_, _> = sources.collect();
+    let mut owners = Vec::new();
+    for (id, member) in group.members.iter() {
+        let streams = member
+            .owned()
+            .filter_map(|(topic, partition)| (*sources.get(topic)?)?.stream(*partition));
+        owners.extend(streams.map(|stream| (stream, id)));
     }
-    for (id, member) in &group.members {
-        for stream in assigned_streams(member, catalog) {
-            let status = streams.get(&stream).copied().unwrap_or_default();
-            let uncommitted = |stream: &String| partition(plain, stream, status);
-            partitions.entry(stream).or_insert_with_key(uncommitted).member = Some(id.clone());
-        }
-    }
+    owners
 }
 
 /// Decodes a member's assignment. A client wrote it, so it may be malformed or name partitions that do not exist.
@@ -119,13 +132,14 @@ fn partition(plain: &TopicPartitions<'_>, stream: &str, status: StreamStatus) ->
     partition
 }
 
-fn record(name: String, group: Option<&Group>, mut partitions: Vec<GroupPartition>) -> GroupRecord {
+fn record(name: String, state: &State, mut partitions: Vec<GroupPartition>) -> GroupRecord {
     partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let mut record = GroupRecord::default();
     let lags = partitions.iter().filter_map(|partition| partition.lag);
     record.lag = lags.fold(0, u64::saturating_add);
     (record.name, record.partitions) = (name, partitions);
-    if let Some(group) = group {
+    if let Some(group) = state.groups.get(&record.name) {
+        record.group_type = Some(GroupType::Classic);
         record.state = Some(match group.phase {
             Phase::Empty => GroupState::Empty,
             Phase::Gathering | Phase::Joining => GroupState::PreparingRebalance,
@@ -137,7 +151,34 @@ fn record(name: String, group: Option<&Group>, mut partitions: Vec<GroupPartitio
         record.generation = group.generation;
         record.members = group.members.iter().map(|(id, one)| member(id, one)).collect();
     }
+    if let Some(group) = state.consumer_groups.get(&record.name) {
+        describe_consumer_group(&mut record, group);
+    }
     record
+}
+
+fn describe_consumer_group(record: &mut GroupRecord, group: &ConsumerGroup) {
+    record.group_type = Some(GroupType::Consumer);
+    record.generation = group.epoch;
+    if group.members.is_empty() {
+        return;
+    }
+    // Released clients cannot decode any further state.
+    record.state = Some(if group.is_stable() {
+        GroupState::Stable
+    } else {
+        GroupState::CompletingRebalance
+    });
+    group.assignor.name().clone_into(&mut record.protocol);
+    let members = group.members.iter().map(|(id, member)| {
+        let mut record = GroupMember::default();
+        record.id.clone_from(id);
+        record.instance_id.clone_from(&member.instance);
+        record.client_id.clone_from(&member.profile.client);
+        record.host.clone_from(&member.profile.host);
+        record
+    });
+    record.members = members.collect();
 }
 
 fn member(id: &str, member: &Member) -> GroupMember {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::cleaning::Expiry;
 use crate::kafka::rows::Kind;
-use crate::kafka::{ApplyContext, Group, Source, Topic, Transaction, is_partition};
+use crate::kafka::{ApplyContext, ConsumerGroup, Group, Source, Topic, Transaction, is_partition};
 use crate::log::codec::Codec;
 use crate::state::system::KAFKA_TABLE;
 use crate::{
@@ -34,6 +34,8 @@ const ACLS: u8 = 4;
 pub(super) const PRODUCER: u8 = Kind::Producer as u8;
 pub(super) const BATCHES: u8 = Kind::Batches as u8;
 pub(super) const TRANSACTION: u8 = Kind::Transaction as u8;
+/// The name of a group follows. The value has its members of the consumer protocol. A target below level 5 ignores the row.
+const CONSUMER_GROUP: u8 = Kind::ConsumerGroup as u8;
 pub(super) const PRODUCER_RANGES: [([u8; 1], [u8; 1]); 2] =
     [([PRODUCER], [BATCHES + 1]), ([TRANSACTION], [TRANSACTION + 1])];
 
@@ -91,9 +93,8 @@ impl Machine {
                     let key = named(TRANSACTION, id);
                     add(&key, &|| exported(&self.catalog, &key, &open.to_bytes().into()))
                 });
-            return Ok((rows, !is_complete));
         }
-        for (first, end) in PRODUCER_RANGES {
+        for (first, end) in PRODUCER_RANGES.into_iter().filter(|_| !is_precopied) {
             let from = after.max(first.as_slice());
             if is_complete && from < end.as_slice() {
                 state.scan(KAFKA_TABLE, from, Some(&end), false, &mut |key, row| {
@@ -102,6 +103,9 @@ impl Machine {
                 })?;
             }
         }
+        let mut groups = self.kafka.consumer_groups.iter();
+        is_complete =
+            is_complete && groups.all(|(name, group)| add(&named(CONSUMER_GROUP, name), &|| group.to_bytes().into()));
         Ok((rows, !is_complete))
     }
 
@@ -124,6 +128,13 @@ impl Machine {
                 Some((name, group)) => entry.adopt_group(&catalog, name, group),
                 None => Ok(()),
             },
+            Some((&CONSUMER_GROUP, name)) if catalog.has(Feature::ConsumerProtocol) => {
+                let groups = &entry.machine.kafka.groups;
+                let name = text(name).filter(|name| groups.get(*name).is_some_and(|group| group.members.is_empty()));
+                name.map_or(Ok(()), |name| {
+                    entry.replace_consumer_group(name, ConsumerGroup::from_bytes(value).ok())
+                })
+            }
             Some((&OFFSETS, rest)) => {
                 let stream = rest.split(|byte| *byte == 0).next().unwrap_or_default();
                 if let Some(stream) = text(stream).and_then(|stream| local_stream(&catalog, stream)) {
@@ -173,6 +184,7 @@ impl ApplyContext<'_, '_> {
     fn delete_outdated_groups(&mut self, catalog: &Catalog) -> Result<(), StateError> {
         for name in std::mem::take(&mut self.machine.kafka.groups).keys() {
             self.delete(&Kind::Group.key(&[name.as_bytes()]))?;
+            self.replace_consumer_group(name, None)?;
         }
         if catalog.has_inactive_copies() {
             return Ok(());
@@ -193,6 +205,7 @@ impl ApplyContext<'_, '_> {
             }
         };
         group.metadata = group.metadata.into_iter().filter_map(local).collect();
+        self.replace_consumer_group(name, None)?;
         self.save_group(name, group, Some(Expiry::RECHECK_MS))
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod brokers;
 pub(crate) mod code;
+pub(crate) mod consumer_group;
 pub(crate) mod group;
 pub(crate) mod operation;
 pub(crate) mod state;

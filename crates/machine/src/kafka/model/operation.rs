@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::brokers::Listeners;
+use super::consumer_group::ConsumerHeartbeat;
 use super::group::{Identity, Member};
 use super::transaction::TransactionStep;
 use crate::log::codec::{self, Codec, Reader};
@@ -64,6 +65,10 @@ impl Operation {
     pub(crate) fn needs(&self) -> Option<Feature> {
         match self {
             _ if self.batch().is_some_and(Produce::is_sized) => Some(Feature::ProducedBytes),
+            Operation::Group {
+                step: GroupStep::Heartbeat { .. } | GroupStep::Suspend { .. },
+                ..
+            } => Some(Feature::ConsumerProtocol),
             Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => None,
             Operation::Transaction { .. } => Some(Feature::Transactions),
             Operation::SetOffline { .. } | Operation::Advertise { .. } => Some(Feature::KafkaListeners),
@@ -189,7 +194,7 @@ impl Codec for Record {
     }
 }
 
-/// An operation on a group. Heartbeats are not written to the log.
+/// An operation on a group. A heartbeat that changes nothing is not written to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupStep {
     /// A member joins or rejoins.
@@ -235,6 +240,15 @@ pub enum GroupStep {
     },
     /// The group is deleted, with its offsets.
     Delete,
+    /// A member of the consumer protocol joins, changes its subscription, or receives or releases partitions.
+    Heartbeat { heartbeat: ConsumerHeartbeat },
+    /// A static member of the consumer protocol stops, and retains its partitions for its successor.
+    Suspend {
+        /// The member's id.
+        id: String,
+        /// The member's instance id.
+        instance: String,
+    },
 }
 variants!(GroupStep {
     1 Join { id, is_new, protocol_type, member },
@@ -244,6 +258,8 @@ variants!(GroupStep {
     5 Settle { generation },
     6 Commit { by, offsets },
     7 Delete {},
+    8 Heartbeat { heartbeat },
+    9 Suspend { id, instance },
 });
 
 /// A group's committed offset in a partition.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::brokers::Brokers;
+use super::consumer_group::ConsumerGroup;
 use super::group::Group;
 use super::time_index::TimeIndex;
 use super::transaction::{PartitionTransactions, Transaction};
@@ -116,6 +117,8 @@ impl PartitionDigest {
 pub struct State {
     /// The consumer groups, by name.
     pub groups: SharedMap<String, Arc<Group>>,
+    /// The membership of the groups whose latest members used the consumer protocol. Each of them is also in `groups`.
+    pub consumer_groups: SharedMap<String, Arc<ConsumerGroup>>,
     /// The compacted partitions that have been written to, by stream.
     pub extents: SharedMap<String, Extent>,
     /// The append times of the uncompacted partitions of plain topics, by stream.
@@ -135,6 +138,22 @@ pub struct State {
 }
 
 impl State {
+    /// Returns whether a group has members of either protocol.
+    #[must_use]
+    pub fn has_members(&self, name: &str) -> bool {
+        match self.consumer_groups.get(name) {
+            Some(group) => !group.members.is_empty(),
+            None => self.groups.get(name).is_some_and(|group| !group.members.is_empty()),
+        }
+    }
+
+    /// Returns whether at least `count` groups have members.
+    pub(crate) fn has_active_groups(&self, count: usize) -> bool {
+        let classic = self.groups.values().filter(|group| !group.members.is_empty());
+        let consumer = self.consumer_groups.values().filter(|group| !group.members.is_empty());
+        self.groups.size() >= count && classic.count() + consumer.count() >= count
+    }
+
     /// Returns the offsets that open transactions have sent for a group.
     pub fn staged_offsets<'s>(&'s self, group: &'s str) -> impl Iterator<Item = &'s super::transaction::StagedOffset> {
         self.transactions_of(group)

@@ -115,6 +115,7 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::StandbyLagMaxMs) => "writes do not depend on the standbys",
         Some(Setting::Voters) => "new members become voters, and no spare replaces a dead voter",
         Some(Setting::ErasureSeconds) => "deleted values can stay in the nodes' files",
+        Some(Setting::ConsumerSessionSeconds) => "sessions of the consumer protocol last 45 seconds",
         None => "not set",
     }
 }

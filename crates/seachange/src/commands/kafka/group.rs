@@ -1,6 +1,6 @@
 //! `seachange group`: shows, resets and deletes Kafka consumer groups.
 
-use client::wire::{Code, GroupChanged, GroupRecord, GroupReset, GroupState, GroupsParameters, ResetTarget};
+use client::wire::{Code, GroupChanged, GroupRecord, GroupReset, GroupState, GroupType, GroupsParameters, ResetTarget};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
@@ -140,11 +140,13 @@ fn summary(group: &GroupRecord) -> [String; 5] {
 }
 
 fn details(group: &GroupRecord) -> String {
-    let mut sections = vec![output::fields([
-        ("group", group.name.clone()),
-        ("state", state(group)),
-        ("lag", output::grouped(group.lag)),
-    ])];
+    let mut fields = vec![("group", group.name.clone()), ("state", state(group))];
+    if group.group_type == Some(GroupType::Consumer) {
+        fields.push(("protocol", "consumer".to_owned()));
+        fields.extend((!group.members.is_empty()).then(|| ("assignor", group.protocol.clone())));
+    }
+    fields.push(("lag", output::grouped(group.lag)));
+    let mut sections = vec![output::fields(fields)];
     if !group.members.is_empty() {
         let members = group.members.iter();
         let rows = members.map(|member| [&member.id, &member.client_id, &member.host].map(String::clone));

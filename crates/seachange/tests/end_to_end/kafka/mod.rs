@@ -2,6 +2,7 @@
 
 mod administration;
 mod bad_input;
+mod consumer_protocol;
 mod http;
 mod migration;
 mod permissions;
@@ -23,6 +24,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::binary::{CommandLine, program, start_cluster};
 
 pub use self::administration::add_acl;
+pub use self::consumer_protocol::use_consumer_protocol;
 pub use self::transactions::use_level_3;
 
 pub const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];

@@ -224,6 +224,11 @@ const STEPS: &[Step] = &[
         features: &[Feature::Erasure, Feature::SegmentRolls],
         run: |cluster| Box::pin(erase(cluster)),
     },
+    Step {
+        name: "consumers",
+        features: &[Feature::ConsumerProtocol],
+        run: |cluster| Box::pin(crate::kafka::use_consumer_protocol(cluster, "orders")),
+    },
     // This step leaves a single node.
     Step {
         name: "recovery",

@@ -39,11 +39,14 @@ pub struct GroupRecord {
     /// The group's state, or null if only named consumers use the name.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub state: Option<GroupState>,
+    /// The protocol of the group's latest members. Absent if only named consumers use the name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_type: Option<GroupType>,
     /// The type of the members, such as `consumer` or `connect`. Empty if no member has ever joined.
     pub protocol_type: String,
-    /// The assignment protocol that the members have agreed on, such as `range`. Empty if there are no members.
+    /// The assignor, such as `range` or `uniform`. Empty if there are no members.
     pub protocol: String,
-    /// The number of rebalances so far.
+    /// The generation, or the group epoch of the consumer protocol. It increases with each rebalance.
     pub generation: u32,
     /// The members, ordered by id.
     pub members: Vec<GroupMember>,
@@ -51,6 +54,18 @@ pub struct GroupRecord {
     pub partitions: Vec<GroupPartition>,
     /// The total lag of the partitions that have a committed offset.
     pub lag: u64,
+}
+
+/// The membership protocol of a Kafka consumer group, which clients select with `group.protocol`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum GroupType {
+    /// One of the members assigns the partitions.
+    Classic,
+    /// The coordinator assigns the partitions (KIP-848).
+    Consumer,
 }
 
 /// The state of a Kafka consumer group.
@@ -63,7 +78,7 @@ pub enum GroupState {
     Empty,
     /// The group waits for its members to join.
     PreparingRebalance,
-    /// The group waits for its leader to assign the partitions.
+    /// The group waits for its leader to assign the partitions. With the consumer protocol, some partitions are moving.
     CompletingRebalance,
     /// Each member has its assignment.
     Stable,

@@ -485,6 +485,21 @@ fn client_state_spans_several_pages() {
     assert!(members(&green) == members(&blue) && members(&green).len() == 5);
 }
 
+#[test]
+fn consumer_protocol_members_follow_a_takeover() {
+    for (level, expected) in [(5, Ok(false)), (4, Err(Code::UNKNOWN_MEMBER_ID))] {
+        let (mut blue, mut green) = (clusters_at(Level(5)).0, clusters_at(Level(level)).1);
+        blue.create("t", 2, &[]);
+        let mut client = super::kafka_groups::consumer_protocol::Client::new("a", 2);
+        client.beat(&mut blue).unwrap();
+        green.migrate_topics_from(&mut blue, &[]).unwrap();
+        green.catch_up_with(&blue).unwrap();
+        green.take_topics_over_from(&mut blue);
+        green.clean_after(0);
+        assert_eq!(client.needs_entry(&green), expected);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -1,11 +1,11 @@
 //! The findings that an operator should know, and that never prevent a takeover.
 
-use client::wire::{ConsumerRecord, SettingRecord, TopicDefaults};
+use client::wire::{ConsumerRecord, GroupRecord, GroupType, GroupsParameters, SettingRecord, TopicDefaults};
 use client::{Admin, Error};
 use machine::kafka::{BROKER_CONFIGS, Config, is_partition};
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{
-    ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
+    Catalog, ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
 };
 
 use super::{Assessment, Inventory, accepts, coverage, layouts};
@@ -16,10 +16,12 @@ pub(super) struct Context {
     settings: Vec<SettingRecord>,
     consumers: Vec<ConsumerRecord>,
     topic_defaults: TopicDefaults,
+    /// The groups whose protocol the destination's level lacks.
+    unsupported_groups: Vec<GroupRecord>,
 }
 
 impl Context {
-    pub async fn fetch(source: &Admin) -> Result<Context, Error> {
+    pub async fn fetch(source: &Admin, destination: &Catalog) -> Result<Context, Error> {
         let (level, settings, consumers) =
             futures::try_join!(source.level(), source.settings(), source.stream_consumers())?;
         let level = Level(level.level);
@@ -28,8 +30,14 @@ impl Context {
         } else {
             source.topic_defaults().await?
         };
+        let mut unsupported_groups = Vec::new();
+        if level >= Feature::ConsumerProtocol.level() && !destination.has(Feature::ConsumerProtocol) {
+            unsupported_groups = source.groups(&GroupsParameters::default()).await?.groups;
+            unsupported_groups.retain(|group| group.group_type == Some(GroupType::Consumer));
+        }
         Ok(Context {
             level,
+            unsupported_groups,
             topic_defaults,
             settings: settings.settings,
             consumers: consumers.consumers,
@@ -64,6 +72,7 @@ pub(super) fn findings(
         findings.extend(unverified(assessment, id, migration, context.level));
         findings.extend(layouts::findings(assessment, id, migration, source, context.level));
     }
+    findings.extend(context.unsupported_groups.iter().map(unsupported_group));
     findings.extend(lower_levels(assessment, context.level));
     findings.extend(uncompressed_retention(assessment, context.level));
     findings.extend(super::local_state::findings(assessment, source));
@@ -289,6 +298,16 @@ fn uncompressed_retention(assessment: Assessment<'_>, source: Level) -> Vec<Find
         }
     }
     findings
+}
+
+fn unsupported_group(group: &GroupRecord) -> Finding {
+    let message = format!(
+        "the consumers of group {:?} fail after the switch, because group.protocol=consumer requires level {}: raise the \
+         destination's level",
+        group.name,
+        Feature::ConsumerProtocol.level()
+    );
+    Finding::new("group_protocol", FindingStatus::Warning, &group.name, message)
 }
 
 /// Reports the guarantees that require level 3 in one of the clusters.

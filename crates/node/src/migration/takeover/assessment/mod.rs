@@ -93,7 +93,10 @@ async fn all_findings(
     if let Some(obstacle) = readiness::other_successor(catalog, &source.handover().await?) {
         return Ok(vec![obstacle]);
     }
-    let (inventory, context) = futures::try_join!(assessment.inventory(&source, &[]), advice::Context::fetch(&source))?;
+    let (inventory, context) = futures::try_join!(
+        assessment.inventory(&source, &[]),
+        advice::Context::fetch(&source, catalog)
+    )?;
     let mut findings = readiness::obstacles(assessment);
     findings.extend(assessment.findings(&inventory));
     if let Some(wait) = readiness::reverse_migration_pending(assessment, &findings) {

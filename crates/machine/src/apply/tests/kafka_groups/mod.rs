@@ -1,5 +1,7 @@
 //! Tests of Kafka consumer groups.
 
+pub(super) mod consumer_protocol;
+
 use super::Run;
 use crate::kafka::*;
 use crate::limits::*;
