@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::PARTITIONS;
+use super::consumer::Owners;
 use crate::oracles::watch::Finding;
 use crate::workloads::context::ensure;
 
@@ -11,6 +12,7 @@ pub(super) const STORED_ONCE: &str = "Kafka records are stored once and in order
 pub(super) const READABLE: &str = "acknowledged Kafka records are readable";
 pub(super) const OFFSETS: &str = "committed offsets never go back";
 pub(super) const CONSUMED_ONCE: &str = "a group consumes each record once";
+pub(super) const ONE_OWNER: &str = "no partition has two owners in a group";
 
 /// Identifies a record within its partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,8 +38,11 @@ impl RecordId {
 #[derive(Default)]
 pub(super) struct Model {
     pub partitions: [Partition; PARTITIONS as usize],
-    /// The highest generation of the group that a member has joined.
+    /// The highest generation of the classic protocol that a member has joined.
     pub generation: i32,
+    /// The protocol with which the members join. The others leave when it changes.
+    pub uses_consumer_protocol: bool,
+    pub owners: Owners,
     pub producers_stopped: bool,
 }
 
@@ -94,7 +99,7 @@ impl Partition {
 
     pub fn assign(&mut self, generation: i32, member: &str) -> Result<(), Finding> {
         let owner = self.owners.entry(generation).or_insert_with(|| member.to_owned());
-        ensure(owner == member, CONSUMED_ONCE, || {
+        ensure(owner == member, ONE_OWNER, || {
             format!("generation {generation} assigned a partition to {owner} and {member}")
         })
     }

@@ -1,6 +1,10 @@
 //! A member of the consumer group. It fetches from random brokers, commits after every fetch, and sometimes leaves or crashes.
+//! The group alternates between the classic protocol and the consumer protocol.
 
-use std::collections::BTreeMap;
+mod consumer_protocol;
+mod owners;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,6 +17,8 @@ use kafka::messages::{
 use machine::kafka::{Code, KafkaError};
 use parking_lot::Mutex;
 
+use self::consumer_protocol::Assignment;
+pub(super) use self::owners::Owners;
 use super::connection::{Connection, accept};
 use super::model::{CONSUMED_ONCE, Model, READABLE, RecordId};
 use super::{Failure, PARTITIONS, TOPIC, tolerate};
@@ -40,6 +46,12 @@ pub(super) struct Consumer<'w> {
     generation: i32,
     /// `None` if the member must join the group again.
     positions: Option<Positions>,
+    uses_consumer_protocol: bool,
+    assignment: Assignment,
+    /// Earlier member ids of the consumer protocol, which may still be in the group.
+    abandoned: Vec<String>,
+    /// The member's name in [`Owners`].
+    owner: String,
 }
 
 impl<'w> Consumer<'w> {
@@ -52,18 +64,29 @@ impl<'w> Consumer<'w> {
             member: String::new(),
             generation: 0,
             positions: None,
+            uses_consumer_protocol: false,
+            assignment: Assignment::new(),
+            abandoned: Vec::new(),
+            owner: String::new(),
         }
     }
 
     pub async fn run(mut self) -> Result<(), Finding> {
+        self.model.lock().uses_consumer_protocol = self.context.below(2) == 0;
         while !self.model.lock().is_drained() {
             self.context.pause().await;
+            let uses_consumer_protocol = self.model.lock().uses_consumer_protocol;
+            if self.uses_consumer_protocol != uses_consumer_protocol {
+                self.leave().await;
+                self.uses_consumer_protocol = uses_consumer_protocol;
+            }
             tolerate(self.context, self.poll().await)?;
             match self.context.below(200) {
                 // Simulate a crash, after which the coordinator must evict the old member.
                 0 => self = Consumer::new(self.context, self.model),
                 1 | 2 => self.leave().await,
-                3..40 => self.broker = None,
+                3 => self.model.lock().uses_consumer_protocol ^= true,
+                4..40 => self.broker = None,
                 _ => {}
             }
         }
@@ -76,14 +99,19 @@ impl<'w> Consumer<'w> {
             Some(coordinator) => coordinator,
             None => Connection::to_coordinator(self.context, GROUP).await?,
         };
+        self.remove_abandoned(&mut coordinator).await?;
         let positions = match self.positions.clone() {
+            _ if self.uses_consumer_protocol => self.follow_assignment(&mut coordinator).await?,
             Some(positions) => {
                 self.heartbeat(&mut coordinator).await?;
                 positions
             }
             None => {
+                self.hold(String::new(), BTreeSet::new());
                 let joined = self.join(&mut coordinator).await?;
                 let partitions = self.sync(&mut coordinator, &joined).await?;
+                let owner = format!("{} in generation {}", self.member, self.generation);
+                self.hold(owner, partitions.iter().copied().collect());
                 let positions = self.resume(&mut coordinator, partitions).await?;
                 self.positions.insert(positions).clone()
             }
@@ -94,6 +122,16 @@ impl<'w> Consumer<'w> {
         }
         self.coordinator = Some(coordinator);
         Ok(())
+    }
+
+    /// Records the partitions that the client now consumes, and its name as their owner.
+    fn hold(&mut self, owner: String, partitions: BTreeSet<u32>) {
+        let owners = &mut self.model.lock().owners;
+        if self.owner != owner {
+            owners.hold(&self.owner, BTreeSet::new());
+        }
+        owners.hold(&owner, partitions);
+        self.owner = owner;
     }
 
     async fn join(&mut self, coordinator: &mut Connection) -> anyhow::Result<JoinGroupResponse> {
@@ -167,15 +205,17 @@ impl<'w> Consumer<'w> {
         Ok(positions)
     }
 
-    async fn heartbeat(&mut self, coordinator: &mut Connection) -> anyhow::Result<()> {
+    async fn heartbeat(&mut self, coordinator: &mut Connection) -> Result<(), Failure> {
         let request = Heartbeat {
             group: GROUP.to_owned(),
             generation: self.generation,
             member: self.member.clone(),
             instance: None,
         };
+        let sent = self.model.lock().owners.send_heartbeat();
         let code = coordinator.call(&request).await?.code;
-        self.accept("Heartbeat", code)
+        self.accept("Heartbeat", code)?;
+        Ok(self.model.lock().owners.accept_heartbeat(&self.owner, sent)?)
     }
 
     async fn fetch(&mut self, positions: &Positions) -> Result<Fetched, Failure> {
@@ -263,9 +303,11 @@ impl<'w> Consumer<'w> {
         let response = coordinator.call(&request).await?;
         for (partition, code) in response.topics.into_iter().flat_map(|(_, partitions)| partitions) {
             self.accept("OffsetCommit", code)?;
-            ensure(self.generation >= newest, CONSUMED_ONCE, || {
-                format!("generation {} committed after {newest} had begun", self.generation)
-            })?;
+            ensure(
+                self.uses_consumer_protocol || self.generation >= newest,
+                CONSUMED_ONCE,
+                || format!("generation {} committed after {newest} had begun", self.generation),
+            )?;
             self.model.lock().partitions[partition as usize].commit(fetched[&partition].clone())?;
             positions.insert(partition, fetched[&partition].end);
         }
@@ -276,6 +318,14 @@ impl<'w> Consumer<'w> {
 
     /// Leaves the group if the coordinator is reachable. Otherwise the member's session expires.
     async fn leave(&mut self) {
+        if self.uses_consumer_protocol {
+            self.abandon();
+            if let Some(mut coordinator) = self.coordinator.take() {
+                self.remove_abandoned(&mut coordinator).await.ok();
+            }
+            return;
+        }
+        self.hold(String::new(), BTreeSet::new());
         let leaving = Leaving {
             member: std::mem::take(&mut self.member),
             instance: None,
@@ -301,6 +351,7 @@ impl<'w> Consumer<'w> {
             Code::UNKNOWN_MEMBER_ID,
             Code::ILLEGAL_GENERATION,
             Code::REBALANCE_IN_PROGRESS,
+            Code::FENCED_MEMBER_EPOCH,
         ]
         .contains(&code)
         {
