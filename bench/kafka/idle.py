@@ -16,11 +16,17 @@ from protocol import FETCH, PRODUCE, batch, frame, receive, sized
 COUNTER = Path(__file__).resolve().parents[2] / "apps/counter-wat"
 OFFSET_COMMIT = 8
 DELETE_RECORDS = 21
+CONSUMER_GROUP_HEARTBEAT = 68
 PARTITIONS = 20
 
 
 def string(text: str) -> bytes:
     return pack(">h", len(text)) + text.encode()
+
+
+def compact(text: str) -> bytes:
+    """Encodes a short string for a flexible version."""
+    return bytes([len(text) + 1]) + text.encode()
 
 
 def topic(name: str, partitions: list[bytes]) -> bytes:
@@ -34,6 +40,7 @@ class Client:
         self.node, self.resources, self.record = node, resources, sized(batch(1, 100))
         self.kafka = resources.enter_context(connect(node.addresses["kafka"]))
         self.http = resources.enter_context(closing(HTTPConnection(node.addresses["http"])))
+        self.epochs: dict[int, int] = {}
         node.run("app", "install", COUNTER)
         for name, count in (("busy", 5001), ("idle", PARTITIONS)):
             node.run("topic", "create", name, f"--partitions={count}", "--config=cleanup.policy=compact")
@@ -55,6 +62,19 @@ class Client:
     def commit(self, number: int) -> None:
         offsets = [pack(">iqh", partition, 0, 0) for partition in range(PARTITIONS)]
         self.call(OFFSET_COMMIT, 2, string(f"group-{number}") + pack(">ihq", -1, 0, -1) + topic("busy", offsets))
+
+    def heartbeat(self, number: int) -> None:
+        """Joins a group of the consumer protocol, or sends a heartbeat that changes nothing."""
+        if not self.epochs:
+            self.request("PUT", "/v1/settings/consumer-session-seconds", {"value": 1800})
+        epoch = self.epochs.get(number, 0)
+        # The rebalance timeout, the topics, the assignor, the owned partitions and the tagged fields.
+        rest = pack(">i4x", -1) if epoch else pack(">ib", 60_000, 2) + compact("idle") + b"\0\1\0"
+        body = b"\0" + compact(f"group-{number}") + compact("m") + pack(">i2x", epoch) + rest
+        self.kafka.sendall(frame(CONSUMER_GROUP_HEARTBEAT, 0, body))
+        response = receive(self.kafka, int.from_bytes(receive(self.kafka, 4)))
+        code, self.epochs[number] = unpack_from(">h3xi", response, 9)
+        assert code == 0, response
 
     def produce(self, number: int) -> None:
         self.call(PRODUCE, 8, pack(">hhi", -1, -1, 60_000) + topic("busy", [pack(">i", number) + self.record]))
@@ -101,6 +121,7 @@ Operation = Callable[[Client, int], None]
 # The operation that adds an idle item, the measured operation, and the two numbers of items.
 CASES: dict[str, tuple[Operation, Operation, int, int]] = {
     "Kafka groups": (Client.commit, Client.commit, 100, 3000),
+    "Kafka groups with a member": (Client.heartbeat, Client.heartbeat, 10, 1000),
     "Compacted partitions": (Client.produce, Client.produce, 500, 5000),
     "Waiting Kafka consumers": (Client.fetcher, Client.produce, 20, 200),
     "Tokens": (Client.token, Client.command, 100, 1000),
