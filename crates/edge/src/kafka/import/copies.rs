@@ -143,9 +143,10 @@ impl Copies {
             let mut at = Position::new(catalog, from, partition.is_compacted);
             at.end = partition.local.end;
             at.time = self.api.now().log;
-            // A new leader can also send an empty response, so that counts as a gap only if it persists.
-            let is_premature =
-                fetched.as_ref().is_ok_and(|it| it.batches.is_empty()) && partition.problem(now).is_none();
+            // An empty response is evidence of a gap only if nothing else explains it.
+            let is_empty = fetched.as_ref().is_ok_and(|it| it.batches.is_empty());
+            let is_gap = partition.stays_empty(from, is_empty, now) && !self.source.may_be_remote(&key, from).await;
+            let is_premature = is_empty && !is_gap;
             let decoded = self.api.workers.run(move || {
                 if is_premature {
                     return Err(incomplete(from));

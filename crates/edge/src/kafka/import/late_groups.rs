@@ -34,7 +34,14 @@ pub(super) async fn update(
     let mut found = Vec::new();
     let mut result = Ok(());
     for (name, group) in groups {
-        if let Some(topic) = group.subscribed.first() {
+        // The source omits the subscriptions of a KIP-848 group, and those of a classic group that is rebalancing.
+        let committed = group
+            .offsets
+            .iter()
+            .flatten()
+            .find_map(|it| import.topics.get(&it.topic));
+        let assumed = committed.map(|copy| &copy.source_name).filter(|_| group.is_active);
+        if let Some(topic) = group.subscribed.first().or(assumed) {
             let what = format!("its members subscribe to topic {topic} at the source");
             found.push((format!("{}{name}", KafkaImport::MEMBERS_PREFIX), what));
         }

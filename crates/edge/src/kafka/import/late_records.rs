@@ -47,13 +47,8 @@ pub(super) async fn report(api: &Api, catalog: &Catalog, import: &KafkaImport) -
             let (mut late, result) = find(&mut source, import).await;
             let mut commits = catalog.kafka_import_history.commits.clone();
             let checked = late_groups::update(&mut source, import, &mut commits, &mut late).await;
-            let warning = checked
-                .err()
-                .map(|error| format!("they cannot be checked for later commits: {error}"));
-            report
-                .warnings
-                .extend(warning.map(|warning| ("groups".to_owned(), warning)));
-            (late, result)
+            let checked = checked.map_err(|error| format!("its groups cannot be checked for later commits: {error}"));
+            (late, result.and(checked))
         }
         Err(error) => (import.problems.clone(), Err(error)),
     };

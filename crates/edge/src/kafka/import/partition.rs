@@ -76,6 +76,8 @@ pub(super) struct Partition {
     pub needs_anchor: bool,
     /// Whether the last append restarted the verification, which then waits for the end of the source's compacted part.
     is_deferred: bool,
+    /// The offset whose fetches have all been empty, and the time of the first of them.
+    empty_since: Option<(Offset, Instant)>,
     /// Whether this node has compared the last verified offset.
     is_anchored: bool,
     /// Whether that offset's batch filled the last response, so that the next comparison must start after it.
@@ -344,6 +346,17 @@ impl Partition {
         if self.remote.is_some_and(|remote| remote.stable <= self.local.end) {
             self.faults[Work::Copy as usize] = None;
         }
+    }
+
+    /// Records whether a fetch was empty, and returns whether that has persisted. A new leader can also send such a response.
+    pub fn stays_empty(&mut self, from: Offset, is_empty: bool, now: Instant) -> bool {
+        self.empty_since = is_empty.then(|| {
+            self.empty_since
+                .filter(|(offset, _)| *offset == from)
+                .unwrap_or((from, now))
+        });
+        self.empty_since
+            .is_some_and(|(_, since)| now - since >= TRANSIENT_TIME_MAX)
     }
 
     pub fn transient_error(&self) -> Option<&String> {

@@ -23,6 +23,8 @@ const PIPELINED_MAX: usize = 32;
 /// Some releases of Kafka use a fetch's wait as the timeout for tiered storage. Other fetches return at once.
 const TIERED_READ_MS: i32 = 5000;
 const EARLIEST: i64 = -2;
+/// The query for the first offset that is not only in tiered storage, and the first version of ListOffsets that has it.
+const EARLIEST_LOCAL: (i64, i16) = (-4, 8);
 const LATEST: i64 = -1;
 
 /// The name of a source topic, and a partition number.
@@ -244,6 +246,23 @@ impl Source {
             }
         }
         found
+    }
+
+    /// Returns whether an offset may be only in the source's tiered storage. A fetch of it is empty while the download is slow.
+    pub async fn may_be_remote(&mut self, key: &Key, offset: Offset) -> bool {
+        let (query, version) = EARLIEST_LOCAL;
+        if self
+            .versions
+            .get(&<ListOffsets as Call>::API.key)
+            .is_some_and(|supported| *supported < version)
+        {
+            return false;
+        }
+        let Ok(leader) = self.leader(key).cloned() else {
+            return true;
+        };
+        let local = self.list(&leader, std::slice::from_ref(key), query, 0).await;
+        !matches!(local[..], [Ok(start)] if start <= offset)
     }
 
     async fn list(&mut self, leader: &str, keys: &[Key], time_ms: i64, isolation: i8) -> Vec<Result<Offset, String>> {

@@ -84,7 +84,7 @@ impl crate::kafka::State {
         let with_metadata = offsets.iter().filter(|it| !it.metadata.is_empty());
         if groups::check_name(name).is_err() {
             Err("its name is empty or too long, or contains control characters")
-        } else if self.groups.get(name).is_some_and(|group| !group.members.is_empty()) {
+        } else if self.has_members(name) {
             Err("it has members in this cluster. Stop them until the switch")
         } else if with_metadata.map(|it| it.to_bytes().len()).sum::<usize>() > limits::GROUP_METADATA_BYTES_MAX {
             Err("the metadata of its offsets is too large")
