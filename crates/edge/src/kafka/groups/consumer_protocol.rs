@@ -28,8 +28,9 @@ const UNCHANGED: i32 = -1;
 const MEMBER_ID_BYTES_MAX: usize = 255;
 /// The heartbeat interval, which also bounds the time until a member learns of a rebalance.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The heartbeat interval of a member that waits for others to release its partitions.
-const WAITING_INTERVAL: Duration = Duration::from_millis(250);
+/// The heartbeat interval of a member that waits for others to release its partitions. It cannot be much shorter, because
+/// librdkafka also uses it as the timeout of the next heartbeat.
+const WAITING_INTERVAL: Duration = Duration::from_millis(1500);
 
 impl Connection {
     pub(in crate::kafka) async fn consumer_heartbeat(
