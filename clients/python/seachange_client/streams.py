@@ -54,10 +54,13 @@ class Stream(Generic[T]):
         self, offset: int | None, follow: bool, limit: int | None, parameters: dict[str, Parameter]
     ) -> Generator[list[Event[T]], None, None]:
         end: int | None = None
+        # A topic that the stream continues has gaps where it omits transaction markers and aborted records.
+        gaps_before = 0
 
         def opened(response: Response) -> None:
-            nonlocal offset, end
-            if offset is None:
+            nonlocal offset, end, gaps_before
+            gaps_before = int(response.headers.get("seachange-stream-gaps-before", "0"))
+            if offset is None or offset < gaps_before:
                 offset = int(response.headers["seachange-stream-from"])
             if end is None and not follow:
                 end = int(response.headers["seachange-stream-end"])
@@ -75,7 +78,7 @@ class Stream(Generic[T]):
             for records in batches:
                 events = [_event(record) for record in records]
                 for event in events:
-                    if event.offset != offset:
+                    if event.offset != offset and not (offset or 0) < event.offset <= gaps_before:
                         raise Failed("internal", f"received event {event.offset} of {self._name}, expected {offset}")
                     offset = event.offset + 1
                 limit = None if limit is None else limit - len(events)

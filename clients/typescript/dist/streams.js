@@ -87,6 +87,8 @@ async function* batches(source, options, consumer) {
     const { follow, signal } = options;
     let { start: offset, limit = Infinity } = options;
     let end = Infinity;
+    // A topic that the stream continues has gaps where it omits transaction markers and aborted records.
+    let gapsBefore = 0;
     const left = () => Math.max(Math.min(limit, end - (offset ?? 0)), 0);
     const feed = {
         path() {
@@ -95,7 +97,9 @@ async function* batches(source, options, consumer) {
             return wire.path("streams", source.stream) + wire.query(parameters);
         },
         opened(exchange) {
-            offset ??= Number(exchange.header("seachange-stream-from"));
+            gapsBefore = Number(exchange.header("seachange-stream-gaps-before") ?? 0);
+            if (offset === undefined || offset < gapsBefore)
+                offset = Number(exchange.header("seachange-stream-from"));
             if (end === Infinity && !follow)
                 end = Number(exchange.header("seachange-stream-end"));
         },
@@ -105,7 +109,8 @@ async function* batches(source, options, consumer) {
     for await (const records of readFeed(source.cluster, feed)) {
         limit -= records.length;
         yield records.map((record) => {
-            if (record.offset !== offset) {
+            const isGap = record.offset > (offset ?? 0) && record.offset <= gapsBefore;
+            if (record.offset !== offset && !isGap) {
                 throw new Failed("internal", `received event ${record.offset} of ${source.stream}, expected ${offset}`);
             }
             offset = record.offset + 1;

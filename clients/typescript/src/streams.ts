@@ -126,6 +126,8 @@ async function* batches<T>(source: Source, options: EventOptions, consumer?: str
   const { follow, signal } = options;
   let { start: offset, limit = Infinity } = options;
   let end = Infinity;
+  // A topic that the stream continues has gaps where it omits transaction markers and aborted records.
+  let gapsBefore = 0;
   const left = () => Math.max(Math.min(limit, end - (offset ?? 0)), 0);
   const feed: Feed = {
     path() {
@@ -134,7 +136,8 @@ async function* batches<T>(source: Source, options: EventOptions, consumer?: str
       return wire.path("streams", source.stream) + wire.query(parameters);
     },
     opened(exchange) {
-      offset ??= Number(exchange.header("seachange-stream-from"));
+      gapsBefore = Number(exchange.header("seachange-stream-gaps-before") ?? 0);
+      if (offset === undefined || offset < gapsBefore) offset = Number(exchange.header("seachange-stream-from"));
       if (end === Infinity && !follow) end = Number(exchange.header("seachange-stream-end"));
     },
     mayEnd: () => left() === 0,
@@ -143,7 +146,8 @@ async function* batches<T>(source: Source, options: EventOptions, consumer?: str
   for await (const records of readFeed<{ offset: number; time_ms: number; version?: number }>(source.cluster, feed)) {
     limit -= records.length;
     yield records.map((record) => {
-      if (record.offset !== offset) {
+      const isGap = record.offset > (offset ?? 0) && record.offset <= gapsBefore;
+      if (record.offset !== offset && !isGap) {
         throw new Failed("internal", `received event ${record.offset} of ${source.stream}, expected ${offset}`);
       }
       offset = record.offset + 1;

@@ -8,7 +8,7 @@ use crate::feed_layout::{Layout, VERSION_HEADER};
 use crate::http::{Batches, Http, HttpRequest, Lines, escape, query_string};
 use crate::wire::{
     ChangeRecord, Code, Consistency, EventRecord, RECORD_BATCH_MEDIA_TYPE, RecordBatch, RowChange,
-    RowChangesParameters, WatchRecord,
+    RowChangesParameters, STREAM_GAPS_HEADER, WatchRecord,
 };
 use crate::{Error, limits};
 
@@ -23,6 +23,8 @@ pub struct Events {
     version: Option<u16>,
     consistency: Consistency,
     source: Option<Source>,
+    /// See [`STREAM_GAPS_HEADER`].
+    gaps_before: u64,
 }
 
 /// The open response from which events are read.
@@ -44,6 +46,7 @@ impl Events {
             version: None,
             consistency: Consistency::Linearizable,
             source: None,
+            gaps_before: 0,
         }
     }
 
@@ -76,7 +79,7 @@ impl Events {
                 Record::End | Record::Broken => continue,
             };
             if let Some(next) = self.next
-                && event.offset != next
+                && !(next..=next.max(self.gaps_before)).contains(&event.offset)
             {
                 let (stream, offset) = (&self.stream, event.offset);
                 let what = format!("received event {offset} of stream {stream}, but expected {next}");
@@ -116,7 +119,7 @@ impl Events {
         Ok(record)
     }
 
-    async fn open(&self) -> Result<Source, Error> {
+    async fn open(&mut self) -> Result<Source, Error> {
         let is_stale = self.consistency == Consistency::Stale;
         match self.request(is_stale).await {
             // Release 0.2.0 rejects the parameter, and does not need it.
@@ -125,7 +128,7 @@ impl Events {
         }
     }
 
-    async fn request(&self, is_stale: bool) -> Result<Source, Error> {
+    async fn request(&mut self, is_stale: bool) -> Result<Source, Error> {
         let query = query_string(&[
             ("from", self.next.map(|from| from.to_string())),
             ("follow", self.follow.then(|| "true".to_owned())),
@@ -136,6 +139,8 @@ impl Events {
         let accept = format!("{RECORD_BATCH_MEDIA_TYPE}, application/x-ndjson;q=0.5");
         let request = HttpRequest::get(path).header("accept", accept);
         let (address, response) = self.http.send_for_body(&request).await?;
+        let gaps = response.headers().get(STREAM_GAPS_HEADER);
+        self.gaps_before = gaps.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or(0);
         let batches = response
             .headers()
             .get("content-type")

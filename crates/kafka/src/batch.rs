@@ -366,6 +366,25 @@ pub fn truncate(batches: &mut Bytes, end: Offset) -> Option<(Offset, u64)> {
     found
 }
 
+/// Replaces each transactional batch for which `is_aborted` returns true, given its producer and its first offset, with a
+/// marker that moves consumers past it.
+#[must_use]
+pub fn without_aborted(batches: &Bytes, is_aborted: impl Fn(u64, Offset) -> bool) -> Bytes {
+    let (mut rest, mut out) = (&batches[..], Vec::new());
+    while let Ok(header) = Header::parse(rest)
+        && let Some((batch, later)) = header.total_size().ok().and_then(|size| rest.split_at_checked(size))
+    {
+        let offsets = offsets_of(&header);
+        if header.attributes & Header::TRANSACTIONAL != 0 && is_aborted(header.producer_id as u64, offsets.start) {
+            out.extend_from_slice(&encode_page(vec![(Offset(offsets.end.0 - 1), None)], false));
+        } else {
+            out.extend_from_slice(batch);
+        }
+        rest = later;
+    }
+    out.into()
+}
+
 fn offsets_of(header: &Header) -> Range<Offset> {
     let base = header.base_offset as u64;
     Offset(base)..Offset(base.saturating_add(u64::from(header.last_offset_delta as u32) + 1))

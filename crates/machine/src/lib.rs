@@ -12,6 +12,7 @@ pub mod calls;
 pub mod change;
 mod command;
 pub mod erasure;
+pub mod formats;
 pub mod kafka;
 mod levels_1_to_3;
 pub mod limits;

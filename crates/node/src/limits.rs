@@ -54,6 +54,10 @@ pub const RECOVERY_READ_BYTES: usize = 4 << 20;
 
 /// Fuel limit for one page of downcast events, which is about one second of a reader thread's time.
 pub const DOWNCAST_PAGE_FUEL: u64 = 200_000_000;
+/// The memory for the most recently downcast events, which all readers share.
+pub const DOWNCAST_CACHE_BYTES: usize = 16 << 20;
+/// The number of events whose failed conversion a node remembers for its health report.
+pub const DOWNCAST_FAILURES_MAX: usize = 64;
 /// Maximum number of requests that are queued or awaiting a reply. Beyond it, the node reports that it is overloaded.
 pub const REQUESTS_WAITING_MAX: usize = 65_536;
 /// Default limit on the total size of the requests that are queued or awaiting a reply.

@@ -3,6 +3,7 @@ mod admission;
 mod backup;
 mod calls;
 mod compat;
+mod formats;
 mod health;
 mod import;
 mod journal;

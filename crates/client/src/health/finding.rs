@@ -57,6 +57,9 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::ChangeWaiting
             | C::ErasureOverdue
             | C::EventsLost
+            | C::EventsUnserved
+            | C::PinIgnored
+            | C::StreamHidden
     )
 }
 
@@ -76,7 +79,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete | C::IdempotencyKeysRejected | C::RowsUnreadable => Warning,
         C::TimersHeld | C::ApplierBusy | C::ErasureOverdue | C::EventsLost => Warning,
-        C::TopologyDeviation => Warning,
+        C::TopologyDeviation | C::EventsUnserved | C::PinIgnored | C::StreamHidden => Warning,
         C::LeaderDisplaced => Info,
         C::StandbyLagExceeded => Critical,
         C::StandbyLagging | C::StandbyNotReady | C::StandbyBoundIneffective => Warning,
@@ -165,6 +168,8 @@ fn remedy(code: HealthCode) -> &'static str {
         C::StandbyBoundIneffective => "add standbys with `seachange serve --standby`, or unset the setting",
         C::ErasureOverdue => "follow the instructions in the cause, and see docs/guides/erasing-data.md",
         C::EventsLost => "follow the instructions in the cause, and see docs/runbooks/damaged-node.md",
+        C::EventsUnserved | C::PinIgnored => "follow the instructions in the cause; see `seachange stream formats`",
+        C::StreamHidden => "delete the topic, or emit to a new stream; see docs/guides/streams.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => TIMERS_REMEDY,

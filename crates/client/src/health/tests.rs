@@ -439,7 +439,7 @@ fn guide_lists_every_code_with_its_severity() {
     // `Unrecognised` keeps its released number, so newer codes follow it.
     codes.push(Unrecognised as usize);
     codes.sort_unstable();
-    assert_eq!(codes, (0..=EventsLost as usize).collect::<Vec<_>>());
+    assert_eq!(codes, (0..=StreamHidden as usize).collect::<Vec<_>>());
 }
 
 #[test]

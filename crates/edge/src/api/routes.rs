@@ -48,7 +48,7 @@ use crate::security::route_permission::RoutePermission::{
 use crate::security::{access, admission, allowed, revoked_certificates, roles, tls, tokens};
 use crate::service::handler::HandlerState;
 use crate::standby::{promotion, status as standby_status, switchover};
-use crate::streams::{consumers, records};
+use crate::streams::{consumers, formats, records};
 use crate::tables::{conversion, indexes, remainders, table_feed, timers, views};
 use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
 
@@ -271,6 +271,7 @@ routes! {
     Serving  Ordinary Control  PUT    "/v1/streams/{stream}/consumers/{name}" => consumers::commit, Within(Consume, "{stream}", "{name}");
     Serving  Operator Control  DELETE "/v1/streams/{stream}/consumers/{name}" => consumers::remove, Within(Consume, "{stream}", "{name}");
     Serving  Ordinary Control  PUT    "/v1/streams/{stream}/consumers/{name}/event-version" => consumers::pin, Within(Consume, "{stream}", "{name}");
+    Serving  Operator Control  GET    "/v1/streams/{stream}/formats" => formats::show, To(See);
     Serving  Ordinary Control  GET    "/v1/streams/{stream}/records" => records::of_stream, Events;
     Serving  Operator Control  POST   "/v1/streams/{stream}/trim" => streams::trim, Audited(&To(Operate), Operation::TrimStream);
     Local    Operator Control  GET    "/v1/takeovers" => takeovers::list, To(See);

@@ -74,6 +74,12 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         .chain(dropped_usage)
         .chain(dropped_timers)
         .chain(payloads)
+        .chain(super::streams::preview(
+            &api,
+            &plan.manifest,
+            &safeguards,
+            principal.caller.as_ref(),
+        ))
         .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(compiled);

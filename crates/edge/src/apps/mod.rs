@@ -18,6 +18,7 @@ pub(crate) mod removal;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod step_preview;
+mod streams;
 pub(crate) mod transform_package;
 pub(crate) mod usage;
 

@@ -50,7 +50,8 @@ pub(super) async fn text(api: &Api) -> String {
 /// Computes the metrics from this node's memory, without reading the disk or taking the state lock.
 fn page(cluster: &dyn Cluster) -> Page {
     // Read the consumers before the streams, so that no offset is beyond the end of its stream.
-    let (consumers, streams, catalog) = (cluster.consumers(), cluster.streams(), cluster.catalog());
+    let (consumers, catalog) = (cluster.consumers(), cluster.catalog());
+    let streams = crate::streams::earlier::readable_streams(cluster, &catalog);
     let mut page = Page::default();
     add_changes(&mut page, &catalog);
     add_consumer_lag(&mut page, &catalog, &consumers, &streams);

@@ -31,8 +31,13 @@ pub(super) fn derive(name: &str, incarnation: Index, version: Option<u16>) -> Uu
 /// Returns the id of a topic, or `None` if the topic does not exist.
 pub(super) fn id_of_topic(catalog: &Catalog, name: &str) -> Option<Uuid> {
     Some(match catalog.source(name)? {
-        Source::Stream { stream, version } => derive(stream, Index(0), version),
-        Source::Plain(_) | Source::Commands { .. } => derive(name, catalog.topic_incarnation(name), None),
+        // A continued topic retains its id.
+        Source::Stream { stream, version } if catalog.continued_topic(name).is_none() => {
+            derive(stream, Index(0), version)
+        }
+        Source::Stream { .. } | Source::Plain(_) | Source::Commands { .. } => {
+            derive(name, catalog.topic_incarnation(name), None)
+        }
     })
 }
 

@@ -53,8 +53,8 @@ pub(crate) async fn list(
     let index = api.read_barrier(consistency(parameters.consistency)).await?;
     // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
-    let streams = api.cluster.streams();
     let catalog = api.cluster.catalog();
+    let streams = super::earlier::readable_streams(&*api.cluster, &catalog);
     // This is a header because released nodes reject unknown query parameters on this route.
     let listed: Vec<_> = match headers.get("seachange-topics") {
         Some(value) if value == "false" => consumers.of_streams().collect(),
@@ -83,7 +83,8 @@ pub(crate) async fn show(
 ) -> Result<Json<ConsumerRecord>, ApiError> {
     api.read_barrier(consistency(parameters.consistency)).await?;
     let consumer = service::find_consumer(&api, &stream, &name)?;
-    let status = api.cluster.streams().get(&stream).copied().unwrap_or_default();
+    let streams = super::earlier::readable_streams(&*api.cluster, &api.cluster.catalog());
+    let status = streams.get(&stream).copied().unwrap_or_default();
     let pin = api.cluster.catalog().pin(&stream, &name);
     Ok(Json(record(&stream, &name, consumer, status, pin)))
 }

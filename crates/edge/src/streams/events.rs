@@ -120,11 +120,11 @@ impl Span {
         self.left == 0 || self.end.is_some_and(|end| self.next >= end)
     }
 
-    async fn next_page(&self) -> Result<EventPage, ReadError> {
-        let cluster = &self.api.cluster;
-        cluster
-            .events(self.stream.clone(), self.next, EVENT_PAGE_BYTES, self.version)
-            .await
+    async fn next_page(&mut self) -> Result<EventPage, ReadError> {
+        let (from, page) =
+            super::earlier::events(&self.api, &self.stream, self.next, EVENT_PAGE_BYTES, self.version).await?;
+        self.next = from;
+        Ok(page)
     }
 
     /// Fails if the stream ends before the next offset, so that a follower does not wait while events at lower offsets

@@ -1,7 +1,9 @@
 //! `GET /v1/streams`, `GET /v1/streams/{stream}`, `POST /v1/streams/{stream}/trim`
 
 pub(crate) mod consumers;
+pub(crate) mod earlier;
 pub(crate) mod events;
+pub(crate) mod formats;
 pub(crate) mod partition;
 pub(crate) mod records;
 mod service;
@@ -12,7 +14,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::wire::{
     Code, ConsistencyParameter, EventRecord, EventsParameters, RECORD_BATCH_MEDIA_TYPE, STREAM_END_HEADER,
-    STREAM_FROM_HEADER, STREAM_START_HEADER, StreamList, StreamRecord, StreamTrimmed, TrimRequest,
+    STREAM_FROM_HEADER, STREAM_GAPS_HEADER, STREAM_START_HEADER, StreamList, StreamRecord, StreamTrimmed, TrimRequest,
 };
 use machine::{Body, Offset, TrimStreams};
 
@@ -117,19 +119,17 @@ pub(super) async fn read(
     // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
     // body.
     let version = service::event_version(&api, &stream, &parameters).await?;
-    let mut media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS, RECORD_BATCH_MEDIA_TYPE]);
-    if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
-        media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS]);
-        if !feed::accepts(&headers, media_type) {
-            let message =
-                "record batches contain events as they were emitted: request JSON to receive them in another version";
-            return Err(ApiError::malformed(message));
-        }
-    }
-    let batches = media_type == RECORD_BATCH_MEDIA_TYPE;
+    let media_type = negotiate(&headers, version.is_some())?;
     // Record batches are sent as stored, so this page is needed only for the stream's start and end offsets.
-    let bytes_max = if batches { 1 } else { EVENT_PAGE_BYTES };
+    let bytes_max = if media_type == RECORD_BATCH_MEDIA_TYPE {
+        1
+    } else {
+        EVENT_PAGE_BYTES
+    };
     let (from, page) = service::first_page(&api, &stream, &parameters, resumed(&headers)?, version, bytes_max).await?;
+    let gaps_before = api.cluster.catalog().earlier_records(&stream).map(|(_, first)| first);
+    let media_type = negotiate(&headers, version.is_some() || Some(from) < gaps_before)?;
+    let gaps = gaps_before.map(|first| [(STREAM_GAPS_HEADER, HeaderValue::from(first.0))]);
     let extent = [
         (STREAM_FROM_HEADER, HeaderValue::from(from.0)),
         (STREAM_START_HEADER, HeaderValue::from(page.start.0)),
@@ -153,7 +153,7 @@ pub(super) async fn read(
         version,
         api,
     };
-    let response = if batches {
+    let response = if media_type == RECORD_BATCH_MEDIA_TYPE {
         feed::response(RECORD_BATCH_MEDIA_TYPE, events::Batches { span })
     } else if is_resumed && span.is_sent() {
         StatusCode::NO_CONTENT.into_response()
@@ -161,7 +161,21 @@ pub(super) async fn read(
         let page = Some(page);
         form.response(events::Records { span, form, page })
     };
-    Ok((extent, response).into_response())
+    Ok((extent, gaps, response).into_response())
+}
+
+/// Returns the media type of the response. Events that are converted cannot be sent as stored.
+fn negotiate(headers: &HeaderMap, is_converted: bool) -> Result<&'static str, ApiError> {
+    let media_type = feed::preferred(headers, &[feed::LINES, feed::EVENTS, RECORD_BATCH_MEDIA_TYPE]);
+    if media_type != RECORD_BATCH_MEDIA_TYPE || !is_converted {
+        return Ok(media_type);
+    }
+    let media_type = feed::preferred(headers, &[feed::LINES, feed::EVENTS]);
+    let message = "record batches contain events as they were emitted: request JSON to receive them in another version, \
+         or to receive the records of a continued topic";
+    feed::accepts(headers, media_type)
+        .then_some(media_type)
+        .ok_or_else(|| ApiError::malformed(message))
 }
 
 /// Trim a stream

@@ -52,10 +52,15 @@ pub(crate) async fn of_topic(
     api: Api,
     UrlPath((topic, partition)): UrlPath<(String, u32)>,
     UrlQuery(parameters): UrlQuery<RecordsParameters>,
+    headers: axum::http::HeaderMap,
 ) -> Result<Response, ApiError> {
     let limit = validate(&parameters)?;
     api.read_barrier(consistency(parameters.consistency)).await?;
     let catalog = api.cluster.catalog();
+    if let Some(continued) = catalog.continued_topic(&topic) {
+        let permission = machine::Action::to_follow(&continued.stream);
+        api.require(&catalog, &crate::principal::principal_of(&headers), &permission)?;
+    }
     let Some(found) = catalog.topics.get(&topic) else {
         let detail = format!("there is no plain topic {topic:?}: `GET /v1/topics` lists the topics");
         return Err(ApiError::new(Code::UnknownStream, detail));

@@ -10,6 +10,13 @@ use crate::service::Api;
 /// Fails if `name` is a plain topic and not a stream, with an error that says how to read the topic.
 pub(super) fn reject_topic(api: &Api, name: &str) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
+    if let Some(continued) = catalog.continued_topic(name).filter(|_| !catalog.has_stream(name)) {
+        let detail = format!(
+            "{name} is a topic that the stream {} continues: read that stream",
+            continued.stream
+        );
+        return Err(ApiError::new(Code::UnknownStream, detail));
+    }
     if catalog.topics.contains_key(name) && !catalog.has_stream(name) {
         let detail = format!(
             "{name} is a plain topic, not a stream: read one of its partitions with `seachange tail {name} --partition \
@@ -56,25 +63,24 @@ pub(super) async fn first_page(
     version: Option<u16>,
     bytes_max: usize,
 ) -> Result<(Offset, EventPage), ApiError> {
-    let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
+    let page = |from| super::earlier::events(api, stream, from, bytes_max, version);
     if let Some(from) = resume_at.or(parameters.from).map(Offset) {
         let page = page(from).await?;
         return match ends_before(api, stream, from).await {
             Some(end) => Err(past_end(stream, from, end)),
-            None => Ok((from, page)),
+            None => Ok(page),
         };
     }
     if let Some(name) = &parameters.consumer {
         // A stale offset would redeliver events that the consumer has already committed.
         api.read_barrier(Consistency::Linearizable).await?;
         let from = find_consumer(api, stream, name)?.offset;
-        let page = page(from).await.map_err(|error| from_read_error(error, name, from))?;
-        return Ok((from, page));
+        return page(from).await.map_err(|error| from_read_error(error, name, from));
     }
     let mut from = Offset(0);
     loop {
         match page(from).await {
-            Ok(page) => return Ok((from, page)),
+            Ok(page) => return Ok(page),
             // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
             Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
             Err(error) => return Err(error.into()),

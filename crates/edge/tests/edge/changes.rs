@@ -210,6 +210,7 @@ async fn plan_options_map_to_safeguards() {
         thorough: true,
         replace: false,
         skip_scan: false,
+        formats: machine::formats::FormatOptions::NONE,
     };
     let cases = [
         (
@@ -266,6 +267,7 @@ async fn change_record_shows_safeguards_and_revert() {
             thorough: false,
             replace: false,
             skip_scan: false,
+            formats: machine::formats::FormatOptions::NONE,
         },
         deadline: Some(TimeMs(1005)),
         reverted: Some(AutomaticRevert {

@@ -52,9 +52,9 @@ impl Machine {
             Body::SetLeaderZones(zones) => crate::topology::set_leader_zones(self.catalog_mut(), index, zones),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::RaiseWithout(requested) => self.raise_level(index, requested, &*world.txn)?,
-            Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
-            Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
-            Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
+            Body::CommitConsumer(_) | Body::RemoveConsumer(_) | Body::PinConsumer(_) => {
+                self.on_consumer(index, &body)?
+            }
             Body::TrimStreams(trim) => self.trim_streams(index, trim, world)?,
             Body::StepTiering(step) => self.step_tiering(index, step, world)?,
             Body::ReportTiering(report) => self.report_tiering(index, &report, world)?,
@@ -85,6 +85,7 @@ impl Machine {
             Body::HandOver(_) | Body::StepLineage(_) => self.apply_between_clusters(index, body, world)?,
             Body::PlanMigration(_) | Body::ControlMigration(_) => self.apply_between_clusters(index, body, world)?,
             Body::ImportRows(_) | Body::ImportEvents(_) => self.apply_between_clusters(index, body, world)?,
+            Body::ImportFormattedEvents(request) => self.import_formatted_events(index, request, world),
             Body::ControlJournal(_) | Body::Replicate(_) => self.apply_between_clusters(index, body, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
@@ -108,6 +109,15 @@ impl Machine {
             Body::PromoteStandbys(how) => crate::members::promote_standbys(self.catalog_mut(), index, time, how),
             other => misrouted(&other)?,
         })
+    }
+
+    fn on_consumer(&mut self, index: Index, body: &Body) -> Result<Decision, Stop> {
+        match body {
+            Body::CommitConsumer(commit) => Ok(self.commit_consumer(index, commit)),
+            Body::RemoveConsumer(remove) => Ok(self.remove_consumer(index, remove)),
+            Body::PinConsumer(pin) => Ok(self.pin_consumer(index, pin)),
+            other => misrouted(other),
+        }
     }
 
     fn on_batch(&mut self, index: Index, body: &Body, world: &mut World<'_>) -> Result<Decision, Stop> {
@@ -135,7 +145,12 @@ impl Machine {
     pub(super) fn refuse_plan(&self, body: &Body) -> Option<Decision> {
         let (plan, contract) = match body {
             Body::PlanApplication(plan) => (plan, None),
-            Body::PlanWithSafeguards(planned) => (&planned.plan, planned.safeguards.contract.as_deref()),
+            Body::PlanWithSafeguards(planned) => {
+                if let Err(refusal) = self.check_continuations(&planned.safeguards.formats) {
+                    return Some(refusal);
+                }
+                (&planned.plan, planned.safeguards.contract.as_deref())
+            }
             _ => return None,
         };
         if let Some(reason) = self.catalog.purge_obstacle(&plan.manifest.application) {

@@ -57,7 +57,7 @@ impl Catalog {
 
 impl Machine {
     /// Performs a step of a change. If the step activates a new version of `documents`, sets that version's timers.
-    pub(crate) fn apply_step(
+    pub(super) fn take_step(
         &mut self,
         index: Index,
         step: &ChangeStep,

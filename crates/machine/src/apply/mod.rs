@@ -7,6 +7,7 @@ mod persistence;
 mod read;
 pub(crate) mod requests;
 pub(crate) mod skip;
+mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tracked;
@@ -45,6 +46,7 @@ impl Machine {
             invariants::Progress::of(self).debug_check(&before, &result);
             if !matches!(result, Ok(Output::Replies(_)) | Err(_)) {
                 self.debug_check_releases();
+                self.debug_check_formats();
             }
         }
         result

@@ -202,30 +202,41 @@ impl Machine {
                 Ok(ReadValue::Remainders(Box::new(page.map_err(read_misuse)?)))
             }
             Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
-                let manifest = &tables.version.manifest;
-                if !manifest.queries.contains(query) {
-                    return Err(ReadError::UnknownQuery {
-                        application: application.to_owned(),
-                        query: query.clone(),
-                    });
-                }
-                let call = Call::Query { query, payload };
-                match applications.call(
-                    manifest,
-                    &tables.version.code,
-                    call,
-                    &mut CommandContext::query(path, entropy),
-                ) {
-                    Ok(CallOutcome::Done(reply)) => Ok(ReadValue::Reply(reply)),
-                    Ok(CallOutcome::Refused(reason)) => Ok(ReadValue::Refused(reason)),
-                    Ok(CallOutcome::Trapped(trap)) => Err(match trap_failure(trap, true) {
-                        Ok(failure) => ReadError::Failed(failure),
-                        Err(stop) => ReadError::Unavailable(stop.reason().to_owned()),
-                    }),
-                    Err(CallError::NotReady(reason) | CallError::Engine(reason)) => Err(ReadError::Unavailable(reason)),
-                }
+                run_query(path, entropy, query, payload, applications)
             }
         }
+    }
+}
+
+fn run_query(
+    path: &mut WritePath<'_>,
+    entropy: Entropy<'_>,
+    query: &str,
+    payload: &[u8],
+    applications: &mut dyn Applications,
+) -> Result<ReadValue, ReadError> {
+    let tables = path.buffer.tables;
+    let manifest = &tables.version.manifest;
+    if !manifest.queries.iter().any(|name| name == query) {
+        return Err(ReadError::UnknownQuery {
+            application: manifest.application.clone(),
+            query: query.to_owned(),
+        });
+    }
+    let call = Call::Query { query, payload };
+    match applications.call(
+        manifest,
+        &tables.version.code,
+        call,
+        &mut CommandContext::query(path, entropy),
+    ) {
+        Ok(CallOutcome::Done(reply)) => Ok(ReadValue::Reply(reply)),
+        Ok(CallOutcome::Refused(reason)) => Ok(ReadValue::Refused(reason)),
+        Ok(CallOutcome::Trapped(trap)) => Err(match trap_failure(trap, true) {
+            Ok(failure) => ReadError::Failed(failure),
+            Err(stop) => ReadError::Unavailable(stop.reason().to_owned()),
+        }),
+        Err(CallError::NotReady(reason) | CallError::Engine(reason)) => Err(ReadError::Unavailable(reason)),
     }
 }
 

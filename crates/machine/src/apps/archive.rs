@@ -153,8 +153,8 @@ impl Catalog {
             let number = version.manifest.version;
             let contract = self.contract(name, number);
             let downcasts = contract.map_or(&[][..], |contract| &contract.events.downcasts);
-            // Event readers use the newest version that has a suitable downcast.
-            if !downcasts.is_empty() && !downcasts_kept.contains(&downcasts) {
+            // Below level 5, event readers use the newest version that has a suitable downcast.
+            if !downcasts.is_empty() && !self.has(Feature::StreamFormats) && !downcasts_kept.contains(&downcasts) {
                 downcasts_kept.push(downcasts);
             } else if age >= limits::RECENT_VERSIONS_RETAINED && self.can_retire(version, &callable) {
                 found.push(number);

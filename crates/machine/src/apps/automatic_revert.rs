@@ -8,8 +8,8 @@ use crate::log::codec::Codec;
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::{
-    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Index, Outcome, RevertCause, SafeguardState, Stop,
-    Trigger, Upcast, Version,
+    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Index, Offset, Outcome, RevertCause, SafeguardState,
+    Stop, Trigger, Upcast, Version,
 };
 
 impl Machine {
@@ -23,7 +23,7 @@ impl Machine {
             let safeguards = self.catalog.safeguards(id);
             let within = safeguards.and_then(|it| it.confirm_within_ms).unwrap_or_default();
             self.trail.clear();
-            self.revert_automatically(id, at, Trigger::Unconfirmed, RevertCause::Unconfirmed(within));
+            self.revert_automatically(id, at, Trigger::Unconfirmed, RevertCause::Unconfirmed(within), None);
             self.position.digest.chain(&self.trail);
         }
     }
@@ -46,6 +46,7 @@ impl Machine {
             return Ok(None);
         }
         let command = CommandPosition { index, position: place };
+        let ends = self.stream_ends(&before.tables.version.manifest);
         let outcome = match before.call(self, command, request, world, Keep::Effects)? {
             Outcome::Failed(_) | Outcome::SessionExpired => return Ok(None),
             // The old version also refuses the payload, so the failed upcast is no reason to revert.
@@ -62,7 +63,13 @@ impl Machine {
         };
         let place = place as u64;
         let cause = RevertCause::failed(request.command, failure.clone().into_stored(&catalog));
-        self.revert_automatically(id, AutomaticRevert { index, position: place }, trigger, cause);
+        self.revert_automatically(
+            id,
+            AutomaticRevert { index, position: place },
+            trigger,
+            cause,
+            Some(ends),
+        );
         Ok(Some(outcome))
     }
 
@@ -86,6 +93,7 @@ impl Machine {
         let is_last = before.safeguard_state.refusals >= max;
         let keep = if is_last { Keep::Effects } else { Keep::Nothing };
         let command = CommandPosition { index, position: place };
+        let ends = self.stream_ends(&before.tables.version.manifest);
         let outcome = match before.call(self, command, request, world, keep)? {
             Outcome::Failed(_) | Outcome::Refused(_) | Outcome::SessionExpired => return Ok(None),
             outcome @ Outcome::Applied(_) => outcome,
@@ -111,16 +119,34 @@ impl Machine {
         };
         let place = place as u64;
         let cause = RevertCause::refused(request.command, reply);
-        self.revert_automatically(id, AutomaticRevert { index, position: place }, trigger, cause);
+        self.revert_automatically(
+            id,
+            AutomaticRevert { index, position: place },
+            trigger,
+            cause,
+            Some(ends),
+        );
         Ok(Some(outcome))
     }
 
-    fn revert_automatically(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
+    /// `ends` has the ends of the previous version's streams before it ran the command that causes the revert.
+    fn revert_automatically(
+        &mut self,
+        id: ChangeId,
+        at: AutomaticRevert,
+        trigger: Trigger,
+        cause: RevertCause,
+        ends: Option<Vec<Offset>>,
+    ) {
         let time = self.position.time;
         let is_thorough = self.catalog.safeguards(id).is_some_and(|it| it.thorough);
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
         let cause = is_thorough.then_some(cause);
+        let application = self.catalog.upgrade(id).map(|upgrade| upgrade.application.clone());
         steps::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
+        if let Some(application) = application {
+            self.record_revert(&application, ends);
+        }
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.
         id.encode(&mut self.trail);

@@ -14,12 +14,36 @@ pub(super) fn broken_events(catalog: &Catalog, plan: &PlanApplication, safeguard
     let manifest = &plan.manifest;
     let nothing = Contract::default();
     let events = &safeguards.contract.as_deref().unwrap_or(&nothing).events;
-    let unserved = catalog.unserved(manifest, events);
-    let unserved = unserved.map(|(stream, consumer, pin)| Break::Consumer {
-        consumer: consumer.to_owned(),
-        stream: stream.to_owned(),
-        pin,
-        version: events.version_of(stream),
+    let unserved = manifest.streams.iter().flat_map(|stream| {
+        let version = events.version_of(stream);
+        let is_served = move |wanted: u16| {
+            wanted >= version
+                || events.downcasts_of(stream, version, wanted).is_some()
+                || catalog
+                    .inheritable_chains(stream, version)
+                    .any(|((_, to), _)| *to == wanted)
+        };
+        let readers = catalog
+            .versioned_readers(stream)
+            .filter(move |reader| !is_served(reader.version));
+        readers.map(move |reader| {
+            let (name, stream) = (reader.name.to_owned(), stream.clone());
+            if reader.is_pinned {
+                Break::Consumer {
+                    consumer: name,
+                    stream,
+                    pin: reader.version,
+                    version,
+                }
+            } else {
+                Break::Group {
+                    group: name,
+                    stream,
+                    reads: reader.version,
+                    version,
+                }
+            }
+        })
     });
     let backwards = manifest.streams.iter().filter_map(|stream| {
         let (before, after) = (catalog.event_version(stream), events.version_of(stream));

@@ -118,12 +118,13 @@ impl Machine {
         contract: crate::Contract,
         code: crate::Code,
     ) -> Result<Vec<Decision>, Decision> {
-        let index = self.position.applied;
+        let (index, application) = (self.position.applied, manifest.application.clone());
         // Modify a copy, so that a refusal leaves the catalog unchanged.
         let mut catalog = Catalog::clone(&self.catalog);
         let refusals = force(&mut catalog, index, manifest, contract, code)?;
         *self.catalog_mut() = catalog;
         self.deadline = self.catalog.deadline();
+        self.record_switch(&application, &Default::default());
         Ok(refusals)
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 impl Catalog {
     /// Returns the application's callable versions: the active one, the old and new versions of each open change, and
     /// the versions that convert rows for any of them.
-    pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {
+    pub(crate) fn callable(&self, name: &str) -> BTreeSet<Version> {
         let Some(application) = self.applications.get(name) else {
             return BTreeSet::new();
         };
@@ -87,12 +87,15 @@ impl Catalog {
         !callable.contains(&version.manifest.version) && !self.runs_programs(version)
     }
 
-    /// Returns whether `version` is a version of the transform application that some contract uses. Downcasts need it
+    /// Returns whether `version` is a version of the transform application that a contract or a stream uses. Downcasts need it
     /// for as long as their events can be read.
     fn runs_programs(&self, version: &ApplicationVersion) -> bool {
         let mut contracts = self.contracts.values().flat_map(|versions| versions.values());
         version.manifest.application == TRANSFORM
-            && contracts.any(|contract| contract.transform == Some(version.manifest.version))
+            && (contracts.any(|contract| contract.transform == Some(version.manifest.version))
+                || self
+                    .stored_chains()
+                    .any(|(_, chain)| chain.transform == Some(version.manifest.version)))
     }
 
     /// Returns every version whose code a node must prepare, which includes planned versions. The transform application

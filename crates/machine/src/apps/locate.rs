@@ -43,7 +43,9 @@ pub fn locate_failure(
         }
         "events" => {
             let broken = broken_events(catalog, plan, safeguards);
-            let (Break::Consumer { stream, .. } | Break::Stream { stream, .. }) = broken.first()? else {
+            let (Break::Consumer { stream, .. } | Break::Group { stream, .. } | Break::Stream { stream, .. }) =
+                broken.first()?
+            else {
                 return None;
             };
             Some(format!("{}/event_version", manifest.stream_pointer(stream)))
@@ -66,7 +68,7 @@ pub fn locate_failure(
 }
 
 fn locate_in_contract(catalog: &Catalog, manifest: &Manifest, contract: &Contract) -> Option<String> {
-    if let Err(error) = contract.check(manifest) {
+    if let Err(error) = contract.check_for(manifest, catalog.has(Feature::StreamFormats)) {
         return Some(error.pointer);
     }
     let tables = contract

@@ -24,6 +24,7 @@ pub(crate) mod report;
 pub(crate) mod retained_tables;
 mod row_schemas;
 mod steps;
+mod streams;
 pub(crate) mod verification;
 
 pub(crate) use absent::go_on_without;
@@ -35,3 +36,4 @@ pub use preview::{Check, Preview, PreviewStep, Verdict, preview};
 pub(crate) use report::ready_digest;
 pub use report::{Report, report};
 pub(crate) use steps::perform_step;
+pub use streams::{check_topic_names, stream_warnings};

@@ -87,6 +87,9 @@ pub(crate) fn plan_with_safeguards(
             store_contract(catalog, &name, version, *contract);
             catalog.assign_incarnations(index);
         }
+        for topic in safeguards.formats.continued.values() {
+            catalog.continued_topics.planned.insert(topic.clone(), id);
+        }
         let safeguard_state = SafeguardState {
             safeguards,
             ..SafeguardState::default()

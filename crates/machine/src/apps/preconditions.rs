@@ -34,7 +34,7 @@ pub(super) struct Precondition {
 
 /// The preconditions in evaluation order. A plan is rejected for the first one that fails, so the order must be the
 /// same in every release.
-pub(super) const PRECONDITIONS: [Precondition; 13] = [
+pub(super) const PRECONDITIONS: [Precondition; 14] = [
     Precondition {
         name: "manifest",
         holds: "the manifest is valid",
@@ -91,7 +91,7 @@ pub(super) const PRECONDITIONS: [Precondition; 13] = [
     },
     Precondition {
         name: "events",
-        holds: "every pinned consumer still receives events in its pinned version",
+        holds: "every known reader still receives events in its version",
         may_be_forced: true,
         check: check_events,
     },
@@ -112,6 +112,12 @@ pub(super) const PRECONDITIONS: [Precondition; 13] = [
         holds: "no existing rows are left unconverted",
         may_be_forced: false,
         check: check_moves,
+    },
+    Precondition {
+        name: "streams",
+        holds: "no topic has the name of a new stream",
+        may_be_forced: true,
+        check: super::streams::check,
     },
 ];
 
@@ -408,7 +414,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     let Some(contract) = &safeguards.contract else {
         return Ok(());
     };
-    if let Err(error) = contract.check(&plan.manifest) {
+    if let Err(error) = contract.check_for(&plan.manifest, catalog.has(Feature::StreamFormats)) {
         return Err(refused("manifest_invalid", error.to_string()));
     }
     if let Some(feature) = contract.needs().filter(|feature| !catalog.has(*feature)) {
@@ -524,7 +530,7 @@ fn check_schemas(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegua
     Err(refused("schema_changed", reason))
 }
 
-/// Checks that every pinned consumer can still be served, and that no stream's event version decreases.
+/// Checks that every known reader can still be served, and that no stream's event version decreases.
 fn check_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let broken = broken_events(catalog, plan, safeguards);
     if broken.is_empty() || safeguards.allow_breaking.is_some() {

@@ -77,6 +77,17 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
             verdict(precondition.name, precondition.holds, checked)
         })
         .collect();
+    if let Some(check) = checks
+        .iter_mut()
+        .find(|it| it.name == "streams" && it.verdict == Verdict::Met)
+    {
+        // Below level 5, the leader rejects such a plan instead of apply.
+        *check = verdict(
+            check.name,
+            &check.what,
+            super::check_topic_names(catalog, &plan.manifest, safeguards),
+        );
+    }
     let contradictions = check_safeguards(catalog, plan, safeguards);
     checks.push(verdict(
         "safeguards",
@@ -431,12 +442,14 @@ fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: 
         if after <= before {
             continue;
         }
-        let pinned = catalog.pins.get(stream).into_iter().flatten();
-        let pinned: Vec<_> = pinned.filter(|(_, pin)| **pin < after).collect();
+        let pinned: Vec<_> = catalog
+            .versioned_readers(stream)
+            .filter(|it| it.version < after)
+            .collect();
         let served: Vec<String> = pinned
             .iter()
-            .filter(|(_, pin)| contract.events.downcasts_of(stream, after, **pin).is_some())
-            .map(|(consumer, pin)| format!("{consumer} (version {pin})"))
+            .filter(|it| contract.events.downcasts_of(stream, after, it.version).is_some())
+            .map(|it| format!("{} (version {})", it.name, it.version))
             .collect();
         let who = match (served.as_slice(), pinned.as_slice()) {
             ([], []) => "no consumer is pinned to an earlier version".to_owned(),

@@ -122,6 +122,7 @@ impl Machine {
             return Ok(Decision::Done { index });
         }
         self.forget_latest_timer(name, world)?;
+        self.purge_continued_topics(index, &format!("{name}."), world)?;
         self.forget_application(name);
         Ok(Decision::Done { index })
     }
@@ -156,7 +157,7 @@ impl Machine {
         for (stream, consumer, _) in consumers.iter().filter(|(stream, ..)| ours(stream)) {
             // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, consumer);
-            self.unpin(stream, consumer);
+            self.forget_reader(stream, consumer);
         }
         for (stream, end) in ends {
             self.set_stream_start(stream, end);
@@ -180,6 +181,8 @@ impl Machine {
         catalog.feeds.remove(name);
         catalog.key_pauses.remove(name);
         catalog.incarnations.remove(name);
+        catalog.stream_formats.retain(|stream, _| !ours(stream));
+        catalog.inherited_chains.retain(|stream, _| !ours(stream));
         // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
     }
@@ -211,7 +214,12 @@ impl Catalog {
 /// If an application still depends on [`TRANSFORM`], returns a message that names the application, its programs and the
 /// remedy.
 fn transform_needed(catalog: &Catalog) -> Option<String> {
-    let (name, programs) = catalog.needs_transform()?;
+    let Some((name, programs)) = catalog.needs_transform() else {
+        let (stream, _) = catalog.stored_chains().next()?;
+        return Some(format!(
+            "application {TRANSFORM} runs the downcasts of the events in {stream}: trim them, or purge their application"
+        ));
+    };
     let listed = programs.iter().take(PROGRAMS_LISTED_MAX);
     let listed: Vec<String> = listed
         .map(|(version, what)| format!("{what} (version {version})"))

@@ -13,8 +13,8 @@ pub use crate::apps::model::history::comparison::pending_migrations;
 pub use crate::apps::rehearsal::next_window;
 pub use crate::apps::verification::next_verification;
 pub use crate::apps::{
-    Check, Preview, PreviewStep, Verdict, dropped, dropped_between, locate_failure, narrows_payload, next_without,
-    preview, tables_dropped,
+    Check, Preview, PreviewStep, Verdict, check_topic_names, dropped, dropped_between, locate_failure, narrows_payload,
+    next_without, preview, stream_warnings, tables_dropped,
 };
 pub use crate::members::check_members;
 pub use dispatch::report;

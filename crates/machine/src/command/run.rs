@@ -72,6 +72,9 @@ impl Machine {
                 .ready(&version.manifest, &version.code)
                 .map_err(Stop::from)?;
         }
+        if self.catalog.has_versioned_readers() {
+            self.catalog.require_downcasts(name, world.applications)?;
+        }
         // Upcasts, downcasts, moves and steps also need the transform application.
         let contracts = self.catalog.contracts.get(name).into_iter().flatten();
         let has_steps = |version: crate::Version| {
@@ -279,8 +282,14 @@ impl Machine {
         if let Some(unkeyed) = &mut self.unkeyed_commands {
             unkeyed.extend(writes.effects.has_predictable_numbers.then_some(position));
         }
-        let outcome = command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?;
+        let mut outcome = command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?;
         if keep == Keep::Effects {
+            if self.catalog.has_versioned_readers()
+                && matches!(outcome, Outcome::Applied(_))
+                && let Some(failure) = self.check_downcasts(tables, position, &writes.effects, world.converter)?
+            {
+                outcome = Outcome::Failed(failure);
+            }
             if self.rehearsing {
                 let played = CommandResult {
                     outcome: &outcome,

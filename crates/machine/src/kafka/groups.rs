@@ -94,6 +94,7 @@ impl ApplyContext<'_, '_> {
             self.save_group(name, group, before.is_none().then_some(Expiry::RECHECK_MS))?;
         }
         self.move_consumers(name, moves);
+        self.record_read_versions(name, &committed);
         self.supersede_staged_offsets(name, &committed)?;
         Ok(generation)
     }
@@ -177,6 +178,7 @@ impl ApplyContext<'_, '_> {
     pub(super) fn commit_staged_offsets(&mut self, name: &str, offsets: Vec<Committed>) -> Result<(), StateError> {
         let before = self.machine.kafka.groups.get(name).cloned();
         let mut group = before.as_deref().cloned().unwrap_or_default();
+        self.record_read_versions(name, &offsets);
         let moves = self.moves(name, &mut group, offsets);
         let has_offset = moves.iter().any(|(_, offset)| offset.is_some());
         if (has_offset || before.is_some()) && before.as_deref() != Some(&group) {
@@ -252,6 +254,16 @@ impl ApplyContext<'_, '_> {
         moves
     }
 
+    /// Records the event version that each commit in an application's stream names.
+    fn record_read_versions(&mut self, name: &str, offsets: &[Committed]) {
+        let catalog = self.machine.catalog.clone();
+        for committed in offsets.iter().filter(|committed| committed.offset.is_some()) {
+            if let Some(Source::Stream { stream, version }) = catalog.source(&committed.topic) {
+                self.machine.record_commit(stream, name, version);
+            }
+        }
+    }
+
     fn move_consumers(&mut self, name: &str, moves: OffsetUpdates) {
         let committed = self.machine.time();
         for (stream, offset) in moves {
@@ -260,7 +272,9 @@ impl ApplyContext<'_, '_> {
                     .machine
                     .consumers
                     .put(&stream, name, Consumer { offset, committed }),
-                None if self.machine.consumers.remove(&stream, name).is_ok() => self.machine.unpin(&stream, name),
+                None if self.machine.consumers.remove(&stream, name).is_ok() => {
+                    self.machine.forget_reader(&stream, name)
+                }
                 None => {}
             }
         }

@@ -10,6 +10,7 @@ mod commands;
 mod compacted;
 mod config;
 mod consumer_groups;
+mod continuation;
 mod copy;
 mod defaults;
 mod digests;

@@ -60,6 +60,11 @@ impl ApplyContext<'_, '_> {
             }
             if let Source::Plain(_) = source {
                 entry.require_writable(caller, &topic)?;
+                // No transaction may be open at the switch.
+                if let Some(change) = catalog.planned_continuation(&topic).filter(|_| is_transactional) {
+                    let reason = format!("change {change} is about to continue {topic} with an application's stream");
+                    return Err(Code::POLICY_VIOLATION.with_reason(reason).into());
+                }
             }
             match (source, load) {
                 (Source::Commands { application }, ProducePayload::Records { records }) => {

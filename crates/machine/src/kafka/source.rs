@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Topic;
 use super::model::topic::replies_of;
-use crate::{AclResource, Action, Caller, Catalog, Index, Right, feed_of};
+use crate::{AclResource, Action, Caller, Catalog, EVENT_VERSION_FIRST, Index, Right, Setting, feed_of};
 
 /// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
@@ -70,11 +70,24 @@ impl<'a> Source<'a> {
     }
 }
 
+/// Splits a name of the form `STREAM.vN`.
+pub(super) fn split_version(name: &str) -> Option<(&str, u16)> {
+    let (stream, digits) = name.rsplit_once(".v")?;
+    let version = digits.parse::<u16>().ok()?;
+    (version > 0 && version.to_string() == digits).then_some((stream, version))
+}
+
 impl Catalog {
-    /// Resolves a topic name. A plain topic takes precedence over a stream of the same name that an application
-    /// declares later.
+    /// Resolves a topic name. The name of a continued topic selects event version 1, which its consumers know. Any other
+    /// plain topic takes precedence over a stream of the same name.
     #[must_use]
     pub fn source<'a>(&'a self, name: &'a str) -> Option<Source<'a>> {
+        if let Some(continued) = self.continued_topic(name) {
+            return Some(Source::Stream {
+                stream: &continued.stream,
+                version: Some(EVENT_VERSION_FIRST),
+            });
+        }
         if let Some(topic) = self.topics.get(name) {
             return Some(Source::Plain(topic));
         }
@@ -89,21 +102,30 @@ impl Catalog {
                 .active_version(application)
                 .map(|_| Source::Commands { application });
         }
-        let (stream, digits) = name.rsplit_once(".v")?;
-        let version = digits
-            .parse::<u16>()
-            .ok()
-            .filter(|version| *version > 0 && version.to_string() == digits);
+        let (stream, version) = split_version(name)?;
         // The version does not have to exist, so that its readers can continue after a revert has removed it.
-        (version.is_some() && self.has_stream(stream)).then_some(Source::Stream { stream, version })
+        self.has_stream(stream).then_some(Source::Stream {
+            stream,
+            version: Some(version),
+        })
     }
 
-    /// Returns the topic names to list. `STREAM.vN` is omitted, because a pattern subscription would otherwise receive
-    /// each event several times.
+    /// Returns the topic names to list. `STREAM.vN` is omitted by default, because a pattern subscription would
+    /// otherwise receive each event several times.
     #[must_use]
     pub fn topic_names(&self) -> BTreeSet<String> {
         let streams = self.streams().map(str::to_owned);
         let mut names: BTreeSet<String> = streams.chain(self.topics.keys().cloned()).collect();
+        names.extend(self.continued_topics.topics.keys().cloned());
+        if self.setting(Setting::TopicListVersions) == Some(1) {
+            for stream in self.stream_formats.keys() {
+                names.extend(
+                    self.offered_versions(stream)
+                        .into_iter()
+                        .map(|version| format!("{stream}.v{version}")),
+                );
+            }
+        }
         let applications = self.applications.keys();
         for application in applications.filter(|name| self.active_version(name).is_some()) {
             names.extend([format!("{application}{COMMANDS}"), replies_of(application)]);
@@ -139,9 +161,13 @@ impl Catalog {
     /// preserve it. It is 0 for the topics of applications.
     #[must_use]
     pub fn topic_incarnation(&self, name: &str) -> Index {
+        let continued = || {
+            self.continued_topic(name)
+                .map_or(Index(0), |continued| continued.incarnation)
+        };
         self.topics
             .get(name)
-            .map_or(Index(0), |topic| self.origin_of_topic(topic).id)
+            .map_or_else(continued, |topic| self.origin_of_topic(topic).id)
     }
 
     /// Returns the plain topic and partition number that `stream` belongs to.

@@ -45,9 +45,11 @@ impl ChangeTopic {
                          topic is empty, or create another topic and copy the records";
                     return Err(refused("topic_config_invalid", reason));
                 }
-                Ok(topic)
+                self.check_continued(catalog, &topic).map(|()| topic)
             }
-            (TopicStep::Trim { .. } | TopicStep::Delete, Some(topic)) => Ok(topic.clone()),
+            (TopicStep::Trim { .. } | TopicStep::Delete, Some(topic)) => {
+                self.check_continued(catalog, topic).map(|()| topic.clone())
+            }
         }
     }
 
@@ -185,7 +187,7 @@ impl Topic {
 /// Returns what a name is reserved for, if it is not the name of a listed topic.
 fn reserved_for(catalog: &Catalog, name: &str) -> Option<&'static str> {
     match catalog.source(name) {
-        _ if is_free_audit_version(catalog, name) => None,
+        _ if is_free_audit_version(catalog, name) || catalog.continued_topic(name).is_some() => None,
         Some(Source::Stream {
             stream: AUDIT_STREAM, ..
         }) => Some("the cluster's audit stream"),
@@ -307,8 +309,10 @@ impl Machine {
 
     pub(super) fn delete_topic(&mut self, index: Index, topic: &Topic, world: &mut World<'_>) -> Result<(), Stop> {
         // The offsets in open transactions must not apply to a new topic of the same name.
-        ApplyContext::new(self, index, world)
-            .drop_staged_offsets(None, |staged| staged.committed.topic == topic.name)?;
+        if self.catalog.continued_topic(&topic.name).is_none() {
+            ApplyContext::new(self, index, world)
+                .drop_staged_offsets(None, |staged| staged.committed.topic == topic.name)?;
+        }
         // The rows of a compacted topic are deleted incrementally after the topic has been removed.
         for stream in topic.streams() {
             self.consumers.remove_all(&stream);
@@ -349,12 +353,27 @@ impl Machine {
         start: Offset,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
+        if let Some((partition, first)) = self.catalog.earlier_records(&stream) {
+            let earlier = start.min(first);
+            if self.refuse_frozen_trim(&partition).is_none()
+                && self.starts.get(&partition).is_none_or(|it| *it < earlier)
+                && earlier > Offset(0)
+            {
+                self.set_stream_start(partition, earlier);
+            }
+            if start <= first {
+                return Ok(());
+            }
+        }
         match self.kafka.extents.get(&stream).cloned() {
             Some(mut extent) => {
                 extent.start = start;
                 ApplyContext::new(self, index, world).save_extent(&stream, extent)?;
             }
-            None => self.set_stream_start(stream, start),
+            None => {
+                self.set_stream_start(stream.clone(), start);
+                self.prune_formats(&stream);
+            }
         }
         Ok(())
     }

@@ -2,10 +2,28 @@
 //! can continue from their positions.
 
 use super::settle;
+use crate::formats::ImportedFormats;
 use crate::state::machine::{Machine, World};
 use crate::{Decision, ImportEvents, Index, Offset, refused};
 
 impl Machine {
+    /// Appends a batch of events together with their formats, or rejects the entry.
+    pub(crate) fn import_formatted_events(
+        &mut self,
+        index: Index,
+        (events, formats): (ImportEvents, ImportedFormats),
+        world: &mut World<'_>,
+    ) -> Decision {
+        let position = usize::try_from(events.stream).unwrap_or(usize::MAX);
+        let migration = self.catalog.running_migration(events.change);
+        let stream = migration.and_then(|it| it.plan.streams.get(position)).cloned();
+        let decision = self.import_events(index, &events, world);
+        if let (Decision::Done { .. }, Some(stream)) = (&decision, stream) {
+            self.import_formats(&stream, formats);
+        }
+        decision
+    }
+
     /// Appends a batch of events, or rejects the entry.
     pub(crate) fn import_events(&mut self, index: Index, request: &ImportEvents, world: &mut World<'_>) -> Decision {
         let catalog = self.catalog.clone();

@@ -150,6 +150,12 @@ pub enum ProblemKind {
     ErasureOverdue,
     /// Placeholders have replaced events on a node, which other members may still have.
     EventsLost,
+    /// A reader cannot receive an event in its version.
+    EventsUnserved,
+    /// A pinned Kafka group commits under a topic name that selects another event version.
+    PinIgnored,
+    /// A topic has the name of an application's stream.
+    StreamHidden,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

@@ -55,6 +55,10 @@ pub trait Topics: Send + Sync {
     }
     /// Estimates the size of the records from `from` to the end of a stream.
     fn bytes_from(&self, stream: &str, from: Offset) -> u64;
+    /// Returns whether a record at or after `from` may belong to an aborted transaction.
+    fn has_aborts_from(&self, stream: &str, from: Offset) -> bool {
+        self.state().1.has_aborts_from(stream, from)
+    }
     /// Returns the aborted transactions that overlap `offsets`, in the order of their markers.
     fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>>;
     /// Returns a page of the producers of some partitions.

@@ -18,11 +18,18 @@ impl EntryFuel {
         self.spent.clear();
     }
 
+    /// Charges the downcasts of a command's events. A forced amount already includes them.
+    pub(crate) fn charge_downcasts(&mut self, application: &str, position: usize, measured: u64) {
+        if self.forced.is_none() {
+            self.charge(application, position, measured);
+        }
+    }
+
     pub(crate) fn charge(&mut self, application: &str, position: usize, measured: u64) {
         let forced = self.forced.as_ref();
         let fuel = forced.map_or(measured, |forced| forced.get(&position).copied().unwrap_or(0));
         if let Some(recorded) = &mut self.recorded {
-            recorded.insert(position, fuel);
+            *recorded.entry(position).or_default() += fuel;
         }
         match self.spent.iter_mut().find(|(name, _)| name == application) {
             Some((_, spent)) => *spent = spent.saturating_add(fuel),

@@ -89,6 +89,9 @@ settings! {
     /// The time after which a Kafka consumer with `group.protocol=consumer` is removed from its group if it sends no
     /// heartbeat. The default is 45 seconds. Requires level 5.
     ConsumerSessionSeconds = 20, "consumer-session-seconds", 1..=30 * 60;
+    /// If 1, Kafka clients that list all topics also receive the names `STREAM.vN`. A pattern subscription can then match
+    /// a stream several times. Requires level 5.
+    TopicListVersions = 21, "topic-list-versions", 0..=1;
 }
 
 impl Setting {
@@ -102,6 +105,7 @@ impl Setting {
                 Some(Feature::RequestKeys)
             }
             Setting::StandbyLagMaxMs => Some(Feature::Standbys),
+            Setting::TopicListVersions => Some(Feature::StreamFormats),
             Setting::Voters => Some(Feature::Topology),
             Setting::ErasureSeconds => Some(Feature::Erasure),
             Setting::ConsumerSessionSeconds => Some(Feature::ConsumerProtocol),

@@ -34,7 +34,7 @@ impl Machine {
     pub(crate) fn remove_consumer(&mut self, index: Index, remove: &RemoveConsumer) -> Decision {
         let removed = self.consumers.remove(&remove.stream, &remove.consumer);
         if removed.is_ok() {
-            self.unpin(&remove.stream, &remove.consumer);
+            self.forget_reader(&remove.stream, &remove.consumer);
         }
         decision(index, removed)
     }
@@ -101,7 +101,17 @@ impl Machine {
             return Ok((extent.start, extent.end));
         }
         match self.position.streams.get(stream) {
-            Some(end) => Ok((self.stream_starts().get(stream).copied().unwrap_or_default(), *end)),
+            Some(end) => {
+                let start_of = |stream: &str| self.stream_starts().get(stream).copied().unwrap_or_default();
+                let earlier = self
+                    .catalog
+                    .earlier_records(stream)
+                    .filter(|(_, first)| start_of(stream) <= *first);
+                Ok((
+                    earlier.map_or(start_of(stream), |(partition, _)| start_of(&partition)),
+                    *end,
+                ))
+            }
             None if self.catalog.has_stream(stream) || self.catalog.partition_of(stream).is_some() => {
                 Ok((Offset(0), Offset(0)))
             }
@@ -122,7 +132,11 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
             format!("events of {stream} are emitted in version {emitted}: pin to that version or an earlier one");
         return Err(("event_version_unserved", reason));
     }
-    if version < emitted && catalog.downcast_chain(stream, emitted, version).is_none() {
+    if version < emitted
+        && catalog
+            .downcast_chain_at(stream, Offset(u64::MAX), emitted, version)
+            .is_none()
+    {
         let reason = format!(
             "events of {stream} are emitted in version {emitted}, and the active manifest has no downcast to version \
              {version}: pin to version {emitted}, or upgrade the application to a version with that downcast"

@@ -6,6 +6,7 @@ pub(crate) mod copy;
 pub(crate) mod deadline_duty;
 pub(crate) mod digest_duty;
 pub(crate) mod fence_duty;
+mod formats;
 #[cfg(test)]
 pub(crate) mod mock_cluster;
 pub(crate) mod monitor;

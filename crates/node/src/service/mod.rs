@@ -10,6 +10,7 @@ pub(crate) mod metrics_page;
 pub(crate) mod peer_calls;
 pub(crate) mod peer_server;
 mod problems;
+mod reader_problems;
 mod readiness;
 mod reserve;
 mod snapshots;

@@ -29,6 +29,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         problems.extend(handle.lost_events.problem(&**disk, &name));
     }
     problems.extend(handle.call_problems(summary));
+    problems.extend(super::reader_problems::of(handle, catalog));
     if catalog.erasure.is_some() {
         let now = handle.clocks.lower_bound();
         problems.extend(handle.erasure.problems(catalog, &handle.streams, handle.node, now));

@@ -9,6 +9,16 @@ use machine::{Fetched, Index, NodeId, Offset, Pending, Prefetch, ReadError, Role
 use super::handle::Handle;
 use crate::streams::retention::partition_starts;
 
+impl Handle {
+    /// Returns the stream that stores an offset, which is a partition for the records of a continued topic.
+    fn storing(&self, stream: &str, offset: Offset) -> String {
+        let earlier = self.applied_state.catalog().earlier_records(stream);
+        earlier
+            .filter(|(_, first)| offset < *first)
+            .map_or_else(|| stream.to_owned(), |(partition, _)| partition)
+    }
+}
+
 impl Topics for Handle {
     fn state(&self) -> (Index, State) {
         self.applied_state.kafka()
@@ -26,7 +36,11 @@ impl Topics for Handle {
             let (_, state) = self.state();
             state.extents.get(stream).map(|extent| extent.start..extent.end)
         };
-        self.streams.extent(stream).or_else(compacted).unwrap_or_default()
+        let own = self.streams.extent(stream).or_else(compacted).unwrap_or_default();
+        match self.applied_state.catalog().earlier_records(stream) {
+            Some((partition, first)) if own.start <= first => self.extent(&partition).start..own.end.max(first),
+            Some(_) | None => own,
+        }
     }
 
     fn compacted_beyond(&self, stream: String, seen: [Offset; 2]) -> Pending<'_, ()> {
@@ -40,17 +54,26 @@ impl Topics for Handle {
     }
 
     fn near(&self, stream: &str, time: TimeMs) -> Offset {
+        if let Some((partition, first)) = self.applied_state.catalog().earlier_records(stream) {
+            let earlier = self.near(&partition, time).max(self.extent(stream).start);
+            if earlier < first {
+                return earlier;
+            }
+        }
         self.streams
             .near(stream, time)
             .unwrap_or_else(|| self.extent(stream).start.max(self.state().1.near(stream, time)))
     }
 
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>> {
-        Box::pin(self.readers.fetch(stream, from, bytes_max))
+        Box::pin(self.readers.fetch(self.storing(&stream, from), from, bytes_max))
     }
 
     fn prefetch(&self, stream: &str, from: Offset) -> Option<Prefetch> {
-        Some(self.tier.prefetch(&self.streams.remote_block(stream, from)?))
+        Some(
+            self.tier
+                .prefetch(&self.streams.remote_block(&self.storing(stream, from), from)?),
+        )
     }
 
     fn retention_starts(&self, topics: &[&Topic], now: TimeMs) -> BTreeMap<String, Offset> {
@@ -66,11 +89,18 @@ impl Topics for Handle {
             let bytes = (u128::from(extent.bytes) * offsets_from(from)).checked_div(offsets_from(extent.start));
             bytes?.try_into().ok()
         };
-        self.streams.bytes_from(stream, from).or_else(compacted).unwrap_or(0)
+        let storing = self.storing(stream, from);
+        let earlier = self.streams.bytes_from(&storing, from).filter(|_| storing != stream);
+        let own = self.streams.bytes_from(stream, from).or_else(compacted);
+        earlier.unwrap_or(0).saturating_add(own.unwrap_or(0))
+    }
+
+    fn has_aborts_from(&self, stream: &str, from: Offset) -> bool {
+        self.state().1.has_aborts_from(&self.storing(stream, from), from)
     }
 
     fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>> {
-        Box::pin(self.readers.aborted(stream, offsets))
+        Box::pin(self.readers.aborted(self.storing(&stream, offsets.start), offsets))
     }
 
     fn producers(&self, query: ProducerQuery) -> Pending<'_, Result<ProducerPage, ReadError>> {

@@ -398,6 +398,7 @@ fn replay_reports_automatic_revert() {
                 verify_data: false,
                 contract: None,
                 thorough: false,
+                formats: Default::default(),
                 replace: false,
                 skip_scan: false,
             },

@@ -58,8 +58,9 @@ pub fn blocks_restart(finding: &HealthFinding) -> bool {
     if finding.code == C::TopologyDeviation {
         return false;
     }
-    // A restart changes neither of these, and they have no effect on the quorum.
-    if matches!(finding.code, C::ErasureOverdue | C::EventsLost) {
+    // A restart changes none of these, and they have no effect on the quorum.
+    let is_readers = matches!(finding.code, C::EventsUnserved | C::PinIgnored | C::StreamHidden);
+    if is_readers || matches!(finding.code, C::ErasureOverdue | C::EventsLost) {
         return false;
     }
     // A restart with other flags may be what a standby needs.

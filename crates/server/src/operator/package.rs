@@ -63,6 +63,10 @@ pub struct PlanOptions {
     pub replace: bool,
     /// Switch without the default check of the stored rows.
     pub skip_scan: bool,
+    /// The stored events whose downcasts are replaced by this version's.
+    pub replace_downcasts: Vec<client::wire::DowncastReplacement>,
+    /// Streams, each with the topic that it continues.
+    pub continue_topics: Vec<(String, String)>,
 }
 
 impl PlanOptions {
@@ -77,6 +81,8 @@ impl PlanOptions {
         verify_data: false,
         replace: false,
         skip_scan: false,
+        replace_downcasts: Vec::new(),
+        continue_topics: Vec::new(),
     };
 }
 
@@ -253,6 +259,8 @@ impl Package {
         plan.verify_data = options.verify_data;
         plan.replace = options.replace;
         plan.skip_scan = options.skip_scan;
+        plan.replace_downcasts.clone_from(&options.replace_downcasts);
+        plan.continue_topics = options.continue_topics.iter().cloned().collect();
         plan
     }
 }

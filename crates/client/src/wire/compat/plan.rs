@@ -65,6 +65,8 @@ impl From<PlanRequest> for ChangePlan {
             verify_data: plan.verify_data,
             replace: false,
             skip_scan: false,
+            replace_downcasts: Vec::new(),
+            continue_topics: Default::default(),
         }
     }
 }
@@ -133,10 +135,12 @@ impl TryFrom<ChangePlan> for ExtendedPlanRequest {
             verify_data,
             replace,
             skip_scan,
+            replace_downcasts,
+            continue_topics,
         } = plan;
-        if replace || skip_scan {
+        if replace || skip_scan || !replace_downcasts.is_empty() || !continue_topics.is_empty() {
             return Err(ManifestError(
-                "`replace` and `skip_scan` were added after release 0.3.0; use `ChangePlan`".to_owned(),
+                "the plan has options that were added after release 0.3.0; use `ChangePlan`".to_owned(),
             ));
         }
         let extended = ExtendedManifest::try_from(manifest)?;

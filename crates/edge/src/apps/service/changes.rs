@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
+use machine::formats::{FormatOptions, Replacement};
 use machine::{
     Action, Body, ChangeId, ChangeStep, Feature, PlanApplication, PlanWithSafeguards, Right, Safeguards, Step, change,
 };
@@ -18,7 +19,7 @@ use crate::tables::overlapping_moves;
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
-     \"allow_breaking\", \"rehearse\", \"verify_data\", \"replace\", \"skip_scan\"}";
+     \"allow_breaking\", \"rehearse\", \"verify_data\", \"replace\", \"skip_scan\", \"replace_downcasts\", \"continue_topics\"}";
 
 /// The steps that a client may request, by name. The switch to the new version is not among them, because only the
 /// cluster initiates it.
@@ -54,6 +55,7 @@ pub(crate) async fn validate_plan(api: &Api, plan: ChangePlan) -> Result<(PlanAp
     let invalid = |error| invalid_manifest(Code::ManifestInvalid, &error);
     plan.manifest.check().map_err(invalid)?;
     overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
+    crate::apps::streams::check_names(&api.cluster.catalog(), &plan.manifest, &safeguards)?;
     if let Some(contract) = &safeguards.contract {
         contract.check(&plan.manifest).map_err(invalid)?;
     }
@@ -135,6 +137,10 @@ pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication,
         thorough: false,
         replace: plan.replace,
         skip_scan: plan.skip_scan,
+        formats: FormatOptions {
+            replacements: plan.replace_downcasts.into_iter().map(replacement).collect(),
+            continued: plan.continue_topics,
+        },
     };
     // `thorough` matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
@@ -144,6 +150,13 @@ pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication,
         finalize: plan.finalize,
     };
     Ok((plan, safeguards))
+}
+
+fn replacement(requested: wire::DowncastReplacement) -> Replacement {
+    Replacement {
+        stream: requested.stream,
+        offset: requested.offset.map(machine::Offset),
+    }
 }
 
 /// Returns the log entry for a plan. A plan without safeguards uses the entry kind that every level supports.

@@ -191,7 +191,13 @@ impl Connection {
         let unstable: BTreeSet<_> = staged
             .map(|it| (it.committed.topic.as_str(), it.committed.partition))
             .collect();
-        let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
+        // Both must be of one index, because an entry that continues a topic moves its offsets.
+        let (catalog, consumers) = loop {
+            let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
+            if catalog.continued_topics == broker.cluster.catalog().continued_topics {
+                break (catalog, consumers);
+            }
+        };
         let permission = group_permission(name).or_acl(AclResource::Group, name, &[AclOperation::Describe]);
         let may_read = |_: &_| broker.authenticator.is_still_allowed(&self.client, &permission);
         let group = broker.group(name).filter(may_read);
@@ -242,9 +248,12 @@ pub(in crate::kafka) fn with_outcome(checked: ByTopic<(u32, Code)>, outcome: Cod
 pub(in crate::kafka) fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
     let mut topics = ByTopic::new();
     for (stream, _) in consumers.named(group) {
+        let versioned = catalog.committed_topic(stream, group);
         let (topic, partition) = catalog
             .partition_of(stream)
-            .map_or((stream, 0), |(topic, partition)| (&topic.name, partition));
+            .map_or((versioned.as_deref().unwrap_or(stream), 0), |(topic, partition)| {
+                (&topic.name, partition)
+            });
         add(&mut topics, topic, partition);
     }
     topics

@@ -47,7 +47,8 @@ fn records(api: &Api, parameters: &GroupsParameters) -> Vec<GroupRecord> {
     let state = api.topics.as_ref().map(|topics| topics.state().1).unwrap_or_default();
     // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
-    let (catalog, streams) = (api.cluster.catalog(), api.cluster.streams());
+    let catalog = api.cluster.catalog();
+    let streams = crate::streams::earlier::readable_streams(&*api.cluster, &catalog);
     let plain = consumers::topic_partitions(&catalog);
 
     // The partitions of each group, by stream.
@@ -55,6 +56,12 @@ fn records(api: &Api, parameters: &GroupsParameters) -> Vec<GroupRecord> {
     for (stream, name, consumer) in consumers.iter().filter(|(_, name, _)| is_wanted(name)) {
         let status = streams.get(stream).copied().unwrap_or_default();
         let mut partition = partition(&plain, stream, status);
+        if let Some(topic) = catalog
+            .committed_topic(stream, name)
+            .filter(|it| catalog.continued_topic(it).is_some())
+        {
+            partition.topic = topic;
+        }
         partition.offset = Some(consumer.offset.0);
         partition.lag = Some(consumers::lag(consumer, status));
         partition.missed = status.start.0.saturating_sub(consumer.offset.0);

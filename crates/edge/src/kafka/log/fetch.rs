@@ -245,7 +245,9 @@ impl Connection {
             // Only the first batch of a response may exceed the size limits (KIP-74).
             if round.bytes == 0 || bytes <= capacity {
                 // The aborted records of a compacted partition have already been removed.
-                if options.is_read_committed && !is_compacted && state.has_aborts_from(&stream, from) {
+                if let Source::Stream { .. } = source {
+                    batches = broker.without_aborted(&stream, from..next, batches).await?;
+                } else if options.is_read_committed && !is_compacted && state.has_aborts_from(&stream, from) {
                     fetched.aborted = broker.aborted(&stream, from..next).await?;
                 }
                 let bytes = bytes as u64;
@@ -322,6 +324,18 @@ impl Broker {
         Ok(listed.collect())
     }
 
+    /// Removes the aborted records of a topic that the stream continues, whatever the consumer's isolation level.
+    async fn without_aborted(&self, stream: &str, offsets: Range<Offset>, batches: Bytes) -> Result<Bytes, KafkaError> {
+        if !self.topics.has_aborts_from(stream, offsets.start) {
+            return Ok(batches);
+        }
+        let aborted = self.topics.aborted(stream.to_owned(), offsets).await;
+        let aborted = aborted.map_err(|error| read_error_code(&error))?;
+        Ok(batch::without_aborted(&batches, |producer, offset| {
+            aborted.iter().any(|it| it.contains(producer, offset))
+        }))
+    }
+
     /// Reads record batches, starting with the batch that contains the start of `offsets`. Whole batches after their end
     /// may follow.
     async fn batches(
@@ -332,11 +346,17 @@ impl Broker {
         bytes_max: usize,
     ) -> Result<Bytes, KafkaError> {
         let (stream, from) = (stream.to_owned(), offsets.start);
+        let is_topic = |stream: &str| {
+            self.cluster
+                .catalog()
+                .earlier_records(stream)
+                .is_some_and(|(_, first)| from < first)
+        };
         let fetched = match source {
             Source::Stream {
                 version: version @ Some(_),
                 ..
-            } => {
+            } if !is_topic(&stream) => {
                 let page = self.cluster.events(stream, from, bytes_max / 2 + 1, version).await;
                 page.map(|page| Fetched::Records(page.events.into_iter().map(record_of).collect()))
             }

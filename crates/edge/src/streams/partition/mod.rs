@@ -124,7 +124,7 @@ impl PartitionReader<'_> {
     }
 
     async fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<Aborted>, PartitionError> {
-        if !self.topics.state().1.has_aborts_from(self.stream, offsets.start) {
+        if !self.topics.has_aborts_from(self.stream, offsets.start) {
             return Ok(Vec::new());
         }
         let aborted = self.topics.aborted(self.stream.to_owned(), offsets).await;

@@ -3,9 +3,9 @@
 use super::*;
 use crate::change::Verdict;
 
-const STREAM: &str = "notes.log";
+pub(super) const STREAM: &str = "notes.log";
 
-fn events(version: u16, casts: &[(u16, u16, &str)]) -> EventContract {
+pub(super) fn events(version: u16, casts: &[(u16, u16, &str)]) -> EventContract {
     EventContract {
         versions: [(STREAM.to_owned(), version)].into(),
         downcasts: casts
@@ -21,7 +21,7 @@ fn events(version: u16, casts: &[(u16, u16, &str)]) -> EventContract {
 }
 
 impl Run {
-    fn plan_emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> Decision {
+    pub(super) fn plan_emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> Decision {
         self.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, 1, &[]),
@@ -38,7 +38,7 @@ impl Run {
         }))
     }
 
-    fn emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> ChangeId {
+    pub(super) fn emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> ChangeId {
         let Decision::Planned(change) = self.plan_emitting(version, events, safeguards) else {
             panic!("the plan was rejected");
         };
@@ -49,7 +49,7 @@ impl Run {
     }
 
     /// Creates the consumer if necessary, and pins it.
-    fn pin(&mut self, consumer: &str, version: Option<u16>) -> Decision {
+    pub(super) fn pin(&mut self, consumer: &str, version: Option<u16>) -> Decision {
         self.control(Body::CommitConsumer(CommitConsumer {
             stream: STREAM.into(),
             consumer: consumer.into(),
@@ -72,7 +72,7 @@ impl Run {
     }
 }
 
-fn code(decision: &Decision) -> &str {
+pub(super) fn code(decision: &Decision) -> &str {
     match decision {
         Decision::Refused { code, .. } => code,
         _ => "done",

@@ -32,6 +32,7 @@ const ON_TRAP: Safeguards = Safeguards {
     thorough: false,
     replace: false,
     skip_scan: false,
+    formats: crate::formats::FormatOptions::NONE,
 };
 
 #[test]
@@ -64,6 +65,7 @@ fn plan_rejection_matches_first_failed_check() {
         thorough: false,
         replace: false,
         skip_scan: false,
+        formats: crate::formats::FormatOptions::NONE,
     };
     let good = plan_of(Run::manifest(2, 1, &[]), false);
     for (plan, safeguards, refused) in [
@@ -171,6 +173,7 @@ fn preview_lists_steps_and_revert_conditions() {
         thorough: false,
         replace: false,
         skip_scan: false,
+        formats: crate::formats::FormatOptions::NONE,
     };
     let reshaping = plan_of(Run::manifest(2, 2, &[1]), false);
     let upgrade = preview_of(&run, &reshaping, safeguard_state);

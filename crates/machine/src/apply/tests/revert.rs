@@ -13,6 +13,7 @@ const ON_TRAP: Safeguards = Safeguards {
     thorough: false,
     replace: false,
     skip_scan: false,
+    formats: crate::formats::FormatOptions::NONE,
 };
 
 fn after_refusals(max: u64) -> Safeguards {
@@ -34,6 +35,7 @@ fn within(milliseconds: u64) -> Safeguards {
         thorough: false,
         replace: false,
         skip_scan: false,
+        formats: crate::formats::FormatOptions::NONE,
     }
 }
 

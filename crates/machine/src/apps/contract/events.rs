@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
+use crate::log::codec::Codec;
 use crate::manifest::EVENT_VERSION_FIRST;
-use crate::{ApplicationVersion, Applications, Catalog, Downcast, EventContract, Manifest, TransformError, transform};
+use crate::{ApplicationVersion, Applications, Catalog, Downcast, TransformError, transform};
 
 /// A chain of downcasts from one event version to an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,7 +14,43 @@ pub struct DowncastChain<'c> {
     casts: Vec<&'c Downcast>,
 }
 
-impl DowncastChain<'_> {
+impl<'c> DowncastChain<'c> {
+    pub(crate) fn new(transform: &'c ApplicationVersion, casts: Vec<&'c Downcast>) -> Self {
+        DowncastChain { transform, casts }
+    }
+
+    /// Returns whether both chains refer to the same programs in one catalog, without comparing their text.
+    #[must_use]
+    pub fn is_same(&self, other: &DowncastChain<'_>) -> bool {
+        self.casts.len() == other.casts.len() && self.casts.iter().zip(&other.casts).all(|(a, b)| std::ptr::eq(*a, *b))
+    }
+
+    /// Returns a hash of the programs and of the code that runs them. Equal hashes mean equal results.
+    #[must_use]
+    pub fn fingerprint(&self) -> u128 {
+        let mut bytes = self.transform.manifest.version.to_bytes();
+        self.casts.iter().for_each(|cast| cast.encode(&mut bytes));
+        xxhash_rust::xxh3::xxh3_128(&bytes)
+    }
+
+    /// Like [`DowncastChain::convert`], but retries on a fresh instance, because earlier calls may have used up the
+    /// resources of the current one.
+    ///
+    /// # Errors
+    /// See [`TransformError`].
+    pub fn convert_with_retry(
+        &self,
+        value: &[u8],
+        applications: &mut dyn Applications,
+    ) -> Result<Bytes, TransformError> {
+        let converted = self.convert(value, applications);
+        if !matches!(converted, Err(TransformError::Failed(_))) {
+            return converted;
+        }
+        applications.end_entry();
+        self.convert(value, applications)
+    }
+
     /// Converts an event's value to the earlier version.
     ///
     /// # Errors
@@ -51,7 +88,7 @@ impl Catalog {
         contract.map_or(EVENT_VERSION_FIRST, |contract| contract.events.version_of(stream))
     }
 
-    /// Returns the downcasts between two event versions of a stream.
+    /// Returns the downcasts between two event versions of a stream, below level 5.
     ///
     /// The active version's downcasts are preferred. Otherwise, they come from the newest formerly active version that
     /// has them, because the events of a reverted version remain in the stream.
@@ -88,27 +125,9 @@ impl Catalog {
         let of_stream = self.pins.entry(stream.to_owned()).or_default();
         of_stream.insert(consumer.to_owned(), version);
     }
-
-    /// Returns the stream, name and pinned version of every consumer that an application version could not serve.
-    pub(crate) fn unserved<'c>(
-        &'c self,
-        manifest: &'c Manifest,
-        events: &'c EventContract,
-    ) -> impl Iterator<Item = (&'c str, &'c str, u16)> {
-        let pins = manifest
-            .streams
-            .iter()
-            .filter_map(|stream| self.pins.get_key_value(stream));
-        pins.flat_map(move |(stream, consumers)| {
-            let emitted = events.version_of(stream);
-            let unserved = move |pin: u16| pin < emitted && events.downcasts_of(stream, emitted, pin).is_none();
-            let consumers = consumers.iter().filter(move |(_, pin)| unserved(**pin));
-            consumers.map(|(consumer, pin)| (stream.as_str(), consumer.as_str(), *pin))
-        })
-    }
 }
 
 /// Returns the name of the application that owns a stream.
-fn application_of(stream: &str) -> &str {
+pub(crate) fn application_of(stream: &str) -> &str {
     stream.split('.').next().unwrap_or_default()
 }

@@ -33,11 +33,21 @@ pub enum Break {
         /// The planned event version.
         after: u16,
     },
+    /// A Kafka group that commits in `STREAM.vN` could no longer be served.
+    Group {
+        group: String,
+        stream: String,
+        /// The event version that the group reads.
+        reads: u16,
+        /// The event version that would be emitted.
+        version: u16,
+    },
 }
 variants!(Break {
     1 Command { name, version },
     2 Consumer { consumer, stream, pin, version },
     3 Stream { stream, before, after },
+    4 Group { group, stream, reads, version },
 });
 
 /// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
@@ -53,6 +63,15 @@ impl fmt::Display for Break {
             } => write!(
                 formatter,
                 "consumer {consumer} of {stream} is pinned to version {pin}, and nothing brings version {version} down to it"
+            ),
+            Break::Group {
+                group,
+                stream,
+                reads,
+                version,
+            } => write!(
+                formatter,
+                "group {group} reads version {reads} of {stream}, and version {version} has no downcast to it"
             ),
             Break::Stream { stream, before, after } => write!(
                 formatter,

@@ -219,6 +219,11 @@ impl Contract {
     /// # Errors
     /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
+        self.check_for(manifest, true)
+    }
+
+    /// Like [`Contract::check`], for a cluster that may lack [`Feature::StreamFormats`].
+    pub(crate) fn check_for(&self, manifest: &Manifest, has_formats: bool) -> Result<(), Error> {
         self.check_size(manifest)?;
         if let Some((position, declared)) = self
             .differences
@@ -268,7 +273,7 @@ impl Contract {
         if self.history.is_empty() {
             crate::tables::model::steps::spec::check(&self.steps)?;
         }
-        self.events.check(manifest)
+        self.events.check(manifest, has_formats)
     }
 
     /// Returns the schema of a command's payload version, if one is declared.

@@ -71,11 +71,12 @@ impl EventContract {
         Some(path)
     }
 
-    /// Validates the contract, on its own and against its version's manifest.
+    /// Validates the contract, on its own and against its version's manifest. With `allows_later`, a downcast can
+    /// start at a version above the emitted one, for the stored events of a reverted version.
     ///
     /// # Errors
     /// Returns the first problem, with its remedy.
-    pub(crate) fn check(&self, manifest: &Manifest) -> Result<(), Error> {
+    pub(crate) fn check(&self, manifest: &Manifest, allows_later: bool) -> Result<(), Error> {
         let count = self.versions.len().max(self.downcasts.len());
         if count > limits::MANIFEST_ITEMS_MAX {
             let max = limits::MANIFEST_ITEMS_MAX;
@@ -101,7 +102,7 @@ impl EventContract {
         self.downcasts
             .iter()
             .zip(self.downcast_pointers(manifest))
-            .try_for_each(|(cast, pointer)| self.check_downcast(manifest, cast, &pointer))
+            .try_for_each(|(cast, pointer)| self.check_downcast(manifest, cast, &pointer, allows_later))
     }
 
     pub(crate) fn downcast_pointers(&self, manifest: &Manifest) -> impl Iterator<Item = String> {
@@ -109,7 +110,13 @@ impl EventContract {
         nested_pointers(streams, "downcasts")
     }
 
-    fn check_downcast(&self, manifest: &Manifest, cast: &Downcast, pointer: &str) -> Result<(), Error> {
+    fn check_downcast(
+        &self,
+        manifest: &Manifest,
+        cast: &Downcast,
+        pointer: &str,
+        allows_later: bool,
+    ) -> Result<(), Error> {
         let Downcast { stream, from, to, .. } = cast;
         let refuse = |reason: String| Err(Error::new(pointer, format!("{}: {reason}", cast.describe())));
         if !manifest.streams.contains(stream) {
@@ -119,7 +126,7 @@ impl EventContract {
             return refuse("the target version must be at least 1 and lower than the source version".to_owned());
         }
         let emitted = self.version_of(stream);
-        if *from > emitted {
+        if *from > emitted && !allows_later {
             return refuse(format!(
                 "the source version is higher than the emitted version {emitted} (see `event_version`)"
             ));
@@ -205,13 +212,14 @@ mod tests {
     #[test]
     fn event_contract_is_validated_against_manifest() {
         let message = |contract: &EventContract, what: &str| {
-            let report = contract.check(&manifest());
+            let report = contract.check(&manifest(), false);
             assert!(
                 report.as_ref().is_err_and(|report| report.reason.contains(what)),
                 "{what}: {report:?}"
             );
         };
-        assert_eq!(contract(3, &[(3, 2), (2, 1)]).check(&manifest()), Ok(()));
+        assert_eq!(contract(3, &[(3, 2), (2, 1)]).check(&manifest(), false), Ok(()));
+        assert_eq!(contract(1, &[(2, 1)]).check(&manifest(), true), Ok(()));
         message(&contract(0, &[]), "at least 1");
         message(&contract(3, &[(3, 3)]), "lower than the source");
         message(&contract(3, &[(3, 0)]), "lower than the source");

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::formats::model::FormatOptions;
 use crate::log::codec::{Codec, Error, Reader, put_varint};
 use crate::{Contract, Failure, Feature, Index, RehearsalPlan, TableMove, TimeMs, limits, record, truncate_middle};
 
@@ -39,6 +40,8 @@ pub struct Safeguards {
     pub replace: bool,
     /// Tag 20: whether to switch without the default check of the stored rows.
     pub skip_scan: bool,
+    /// Tag 24: the downcasts that the switch replaces, and the topics that streams continue from then on.
+    pub formats: FormatOptions,
 }
 
 impl Safeguards {
@@ -55,6 +58,7 @@ impl Safeguards {
             self.differences_need(),
             self.replace.then_some(Feature::Replacements),
             self.skip_scan.then_some(Feature::RowChecks),
+            (self.formats != FormatOptions::default()).then_some(Feature::StreamFormats),
         ];
         needs.into_iter().flatten().max_by_key(|feature| feature.level())
     }
@@ -88,6 +92,7 @@ impl Codec for Safeguards {
             thorough,
             replace,
             skip_scan,
+            formats,
         } = self;
         let nothing = Contract::default();
         let parts = contract.as_deref().unwrap_or(&nothing);
@@ -115,6 +120,7 @@ impl Codec for Safeguards {
             (21, unless_default(&parts.steps)),
             (22, unless_default(&parts.history)),
             (23, parts.propagates_keys.then(Vec::new)),
+            (24, unless_default(formats)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -155,6 +161,7 @@ impl Codec for Safeguards {
                 21 => safeguards.contract.get_or_insert_default().steps = Codec::decode(reader)?,
                 22 => safeguards.contract.get_or_insert_default().history = Codec::decode(reader)?,
                 23 => safeguards.contract.get_or_insert_default().propagates_keys = true,
+                24 => safeguards.formats = Codec::decode(reader)?,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -387,6 +394,13 @@ mod tests {
                     thorough: refusals_max.is_some(),
                     replace: revert_on_trap,
                     skip_scan: revert_on_trap,
+                    formats: FormatOptions {
+                        continued: refusals_max
+                            .iter()
+                            .map(|it: &u64| (it.to_string(), "t".into()))
+                            .collect(),
+                        ..Default::default()
+                    },
                 };
                 assert_eq!(Safeguards::from_bytes(&safeguards.to_bytes()), Ok(safeguards));
             }

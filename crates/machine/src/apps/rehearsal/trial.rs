@@ -227,6 +227,9 @@ fn convert_to_previous<'a>(
     if !matches!(end.outcome, Outcome::Applied(_)) {
         return Ok((end, lossy));
     }
+    if let Some(failure) = catalog.failed_downcast(tables, effects, buffer.converter, true)? {
+        return Ok((without_effects(Outcome::Failed(failure)), lossy));
+    }
     end.events = match downcast_events(buffer, before, effects) {
         Ok(events) => events,
         Err(TransformError::Stop(stop)) => return Err(stop),

@@ -85,6 +85,9 @@ impl Machine {
         if matches!(decision, Decision::Done { .. }) && level == Feature::VariantFields.level() {
             self.mark_variant_fields(state)?;
         }
+        if matches!(decision, Decision::Done { .. }) && level == Feature::StreamFormats.level() {
+            self.record_earlier_formats();
+        }
         Ok(decision)
     }
 }

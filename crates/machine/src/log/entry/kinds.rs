@@ -7,6 +7,7 @@ use super::{
 };
 use crate::calls::model::entries as calls;
 use crate::erasure::model::AdvanceErasure;
+use crate::formats::model::ImportedFormats;
 use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::migration::model::journal::ControlJournal;
@@ -265,6 +266,8 @@ kinds! {
     78 ReconcileMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Topology)];
     /// Sets a mark for erasure, or erases a batch of the replies before it.
     79 AdvanceErasure(body: AdvanceErasure) [MayUseReserve, Since(Feature::Erasure)];
+    /// Like [`Body::ImportEvents`], but also records the formats that the other cluster has for the events.
+    80 ImportFormattedEvents(body: (ImportEvents, ImportedFormats)) [Since(Feature::StreamFormats)];
 }
 
 impl Body {

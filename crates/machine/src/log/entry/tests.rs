@@ -411,6 +411,19 @@ fn of_administration(node: NodeId) -> Vec<Body> {
         Body::AdvanceErasure(crate::erasure::AdvanceErasure {
             standbys_have: Index(7),
         }),
+        Body::ImportFormattedEvents((
+            ImportEvents {
+                change: ChangeId(80),
+                stream: 0,
+                from: Offset(7),
+                events: vec![],
+                reached: None,
+            },
+            crate::formats::ImportedFormats {
+                ranges: vec![Default::default()],
+                continued: None,
+            },
+        )),
     ]
 }
 
@@ -581,6 +594,7 @@ fn plan_with_safeguards() -> PlanWithSafeguards {
             thorough: false,
             replace: false,
             skip_scan: false,
+            formats: crate::formats::FormatOptions::NONE,
         },
     }
 }

@@ -285,6 +285,10 @@ fields!(Catalog {
     scan_ends: [Changes],
     discards: [Changes],
     erasure: [Settings],
+    stream_formats: [Streams],
+    inherited_chains: [Applications],
+    read_versions: [Consumers],
+    continued_topics: [Streams, Topics],
 });
 
 fields!(ClusterCatalog {

@@ -39,6 +39,9 @@ const PURGES: &[u8] = &[SESSION, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
 const CURSOR_BYTES_MAX: usize = 8 << 10;
 /// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
 const CONSUMER: u8 = 2;
+/// The byte after a consumer's key in the key of the event version that its group reads. A target below level 5 ignores
+/// that row, because it cannot decode the value as a consumer.
+const READ_VERSION: u8 = 0;
 /// The key prefix of a timer. Its owner, a zero byte and its key follow.
 const TIMER: u8 = 3;
 /// The key of the single row that contains the access control state.
@@ -172,6 +175,26 @@ impl Machine {
         has_all && (purges.is_empty() || after >= PURGES || page.add(PURGES.to_vec(), || purges.to_bytes()))
     }
 
+    /// Adds the consumers after the key `after` to a page. Returns false if the page is full.
+    fn export_consumers(&self, after: &[u8], page: &mut Page) -> bool {
+        // The offsets in plain topics are part of the Kafka state.
+        for (stream, name, consumer) in self.consumers().of_streams() {
+            let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
+            if key.as_slice() <= after {
+                continue;
+            }
+            let pin = self.catalog.pin(stream, name);
+            if !page.add(key.clone(), || PinnedConsumer { consumer, pin }.to_bytes()) {
+                return false;
+            }
+            let groups = self.catalog.read_versions.get(stream);
+            if let Some(version) = groups.and_then(|groups| groups.get(name)) {
+                page.push([key, vec![READ_VERSION]].concat(), version.to_bytes());
+            }
+        }
+        true
+    }
+
     /// Returns a page of the state that every target receives.
     fn export_common_state(
         &self,
@@ -187,15 +210,8 @@ impl Machine {
         if *kind <= SESSION && !self.export_sessions(copied, after, &mut page) {
             return Ok((page.rows, true));
         }
-        if *kind <= CONSUMER {
-            // The offsets in plain topics are part of the Kafka state.
-            for (stream, name, consumer) in self.consumers().of_streams() {
-                let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
-                let pin = self.catalog.pin(stream, name);
-                if key.as_slice() > after && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
-                    return Ok((page.rows, true));
-                }
-            }
+        if *kind <= CONSUMER && !self.export_consumers(after, &mut page) {
+            return Ok((page.rows, true));
         }
         let names = self.catalog.applications.keys();
         for name in names.filter(|name| !copied.applications.contains(*name)) {
@@ -302,7 +318,7 @@ impl Machine {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
         for (stream, name, _) in consumers.of_streams() {
-            self.unpin(stream, name);
+            self.forget_reader(stream, name);
             // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, name);
         }
@@ -411,6 +427,9 @@ impl Machine {
     /// Imports a consumer. A consumer that cannot be decoded is dropped, and loses its position. Below level 3, so is
     /// one that would exceed the consumer limit.
     fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
+        if let Some((stream, name)) = names.strip_suffix(&[READ_VERSION]).and_then(consumer_names) {
+            return self.set_read_version(stream, name, Codec::from_bytes(value).ok());
+        }
         let names = consumer_names(names);
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
             return;

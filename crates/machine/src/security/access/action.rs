@@ -65,6 +65,7 @@ impl Body {
             Body::Genesis(_) | Body::Requests(_) | Body::RequestsBy(_) | Body::MarkDigest => Action::to(Right::Operate),
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::PlanMembers(_) | Body::ReconcileMembers(_) | Body::SetLeaderZones(_) => Action::to(Right::Operate),
+            Body::ImportEvents(_) | Body::ImportFormattedEvents(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) | Body::Tick => Action::to(Right::Operate),
             Body::ImportKafka(request) => Action::to(request.required_right()),
@@ -96,7 +97,6 @@ impl Body {
             | Body::ImportRows(_)
             | Body::ControlMigration(_)
             | Body::StepLineage(_)
-            | Body::ImportEvents(_)
             | Body::ControlJournal(_)
             | Body::Replicate(_)
             | Body::StepTakeover(_) => Action::to(Right::Operate),

@@ -83,9 +83,16 @@ impl Machine {
         // Access changes require an administrator even before permissions are enforced. Otherwise, any client could
         // lock out all others.
         let counts = access.required || matches!(body, Body::ChangeAccess(_));
-        let is_refused = counts && !access.evaluate(by.caller.as_ref(), &action).is_allowed();
-        let reason = || crate::translate(&action::denied(by.name(), &action));
-        is_refused.then(|| refused("permission_denied", reason()))
+        let deletions = match body {
+            Body::PlanWithSafeguards(planned) => planned.safeguards.formats.deletions().collect(),
+            _ => Vec::new(),
+        };
+        let mut actions = std::iter::once(action).chain(deletions.iter().map(|it| it.required_permission()));
+        let denied = actions.find(|action| counts && !access.evaluate(by.caller.as_ref(), action).is_allowed())?;
+        Some(refused(
+            "permission_denied",
+            crate::translate(&action::denied(by.name(), &denied)),
+        ))
     }
 
     /// Returns the failure outcome of a command if its caller lacks the permission to send it.

@@ -14,11 +14,13 @@ impl Body {
     pub(super) fn detail(&self, catalog: &Catalog) -> String {
         match self {
             Body::PlanApplication(plan) => version(catalog, &plan.manifest, None),
-            Body::PlanWithSafeguards(requested) => version(
-                catalog,
-                &requested.plan.manifest,
-                requested.safeguards.contract.as_deref(),
-            ),
+            Body::PlanWithSafeguards(requested) => {
+                version(
+                    catalog,
+                    &requested.plan.manifest,
+                    requested.safeguards.contract.as_deref(),
+                ) + &requested.safeguards.formats.detail()
+            }
             Body::ChangeStep(requested) => format!("change {} {}", requested.change, requested.step.name()),
             Body::ProceedWithout(requested) => format!("change {}", requested.change),
             Body::RemoveApplication(requested) => requested.application.clone(),

@@ -135,6 +135,10 @@ const PARTS: &[Part] = &[
     contract_field!(propagates_keys),
     field!(erasure),
     field!(kafka_import_history),
+    field!(stream_formats),
+    field!(read_versions),
+    field!(continued_topics),
+    field!(inherited_chains),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -142,6 +142,13 @@ pub struct Catalog {
     pub discards: Section<BTreeMap<String, crate::remainders::Discards>>,
     /// The schedule of erasure, while `erasure-seconds` is set.
     pub erasure: Option<crate::erasure::model::Erasure>,
+    /// The formats of the events of applications, by stream.
+    pub stream_formats: Section<BTreeMap<String, Vec<crate::formats::model::FormatRange>>>,
+    /// The downcasts that active versions and revert targets have inherited at their switch, by stream and version.
+    pub inherited_chains: Section<BTreeMap<String, BTreeMap<Version, crate::formats::model::Chains>>>,
+    /// The event version that the topic name of a Kafka group's latest commit selects, by stream and group.
+    pub read_versions: Section<BTreeMap<String, BTreeMap<String, u16>>>,
+    pub continued_topics: Section<crate::formats::model::ContinuedTopics>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

@@ -118,6 +118,11 @@ impl Consumers {
         self.by_stream.get(stream)
     }
 
+    pub(crate) fn in_stream(&self, stream: &str) -> impl Iterator<Item = (&str, Consumer)> {
+        let consumers = self.of_stream(stream).into_iter().flat_map(Positions::iter);
+        consumers.map(|(name, consumer)| (name.as_str(), *consumer))
+    }
+
     /// Replaces all consumers of a stream without visiting them, and returns the previous ones.
     pub(super) fn replace_all(&mut self, stream: &str, consumers: Option<Positions>) -> Option<Positions> {
         let (previous, count) = (

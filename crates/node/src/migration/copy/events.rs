@@ -4,14 +4,17 @@
 use bytes::Bytes;
 use client::Admin;
 use client::wire::StreamRecord;
+use machine::formats::ImportedFormats;
 use machine::migration::model::journal::PageStatus;
-use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs, TrimStreams};
+use machine::{
+    Body, Feature, ImportEvents, ImportedEvent, Index, Offset, PlanMigration, StreamStatus, TimeMs, TrimStreams,
+};
 use tracing::debug;
 
 use super::{Copier, Job, Reader, describe_error};
 use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
 use crate::metrics::debug_log::CHANGE;
-use crate::migration::Error;
+use crate::migration::{Error, formats};
 
 impl Copier {
     /// Returns whether the source has not purged a migration's application up to entry `index`. A purge empties the
@@ -91,6 +94,7 @@ impl Copier {
                 from if is_caught_up => (from, Vec::new()),
                 from => (from, read(&source, name, from).await?),
             };
+            let formats = read_formats(&source, job, name, from).await?;
             if !is_caught_up {
                 self.require_same_history(&source, job).await?;
             }
@@ -98,14 +102,14 @@ impl Copier {
             let count = events.len();
             debug!(target: CHANGE, change = %job.id, stream = name, from, count, "proposing copied events");
             reader.turn = position;
-            let body = Body::ImportEvents(ImportEvents {
+            let batch = ImportEvents {
                 change: job.id,
                 stream: position as u64,
                 from: Offset(from),
                 events,
                 reached,
-            });
-            if self.propose_batch(body).await && reached.is_some() {
+            };
+            if self.propose_batch(entry_of(batch, formats)).await && reached.is_some() {
                 record_lag();
             }
             return Ok(count.max(1));
@@ -158,6 +162,33 @@ impl Copier {
         });
         is_same.then_some(()).ok_or_else(other)
     }
+}
+
+fn entry_of(batch: ImportEvents, formats: Option<ImportedFormats>) -> Body {
+    match formats {
+        Some(formats) => Body::ImportFormattedEvents((batch, formats)),
+        None => Body::ImportEvents(batch),
+    }
+}
+
+/// Reads the formats for a batch at `from`. This must follow the read of the events, so that the formats cover them.
+async fn read_formats(source: &Admin, job: Job<'_>, name: &str, from: u64) -> Result<Option<ImportedFormats>, Error> {
+    let is_implicit = PlanMigration::implicit_streams(&job.migration.plan.application)
+        .into_iter()
+        .any(|it| it == name);
+    if is_implicit || !job.catalog.has(Feature::StreamFormats) {
+        return Ok(None);
+    }
+    let mut formats = formats::read(source, name).await.map_err(describe_error)?;
+    // A successor without formats must not replace those of the events that this cluster emitted.
+    if !formats.is_recorded && job.migration.plan.since.is_some() {
+        formats
+            .imported
+            .ranges
+            .iter_mut()
+            .for_each(|range| range.start = Offset(from));
+    }
+    Ok(Some(formats.imported))
 }
 
 /// Reads one batch of events, starting at offset `from`.

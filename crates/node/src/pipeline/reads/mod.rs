@@ -2,6 +2,7 @@
 //! against a version of the state that later entries do not change (docs/adr/0049).
 
 mod changes;
+mod downcasts;
 mod inspect;
 mod journal;
 mod lane;
@@ -24,8 +25,8 @@ use host::{Host, Registry};
 use machine::migration::model::journal::{PageRequest, SourcePage};
 use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
-    Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, Event, EventPage,
-    Fetched, Index, Machine, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
+    Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, EventPage, Fetched,
+    Index, Machine, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, kafka,
 };
 use parking_lot::RwLock;
 use store::state::ReadVersion;
@@ -33,9 +34,9 @@ use store::streams::StreamReader;
 use store::streams::tiering::BlockRef;
 use tracing::error;
 
+use self::downcasts::Downcasts;
 use self::lane::{Jobs, Lane, Queue};
 pub use self::read_index::ReadIndexBatcher;
-use crate::limits::DOWNCAST_PAGE_FUEL;
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
@@ -120,6 +121,7 @@ pub struct Readers {
     dispatched: Arc<AtomicUsize>,
     /// The number of undecided trials.
     trials: Arc<AtomicUsize>,
+    pub(crate) downcasts: Arc<Downcasts>,
     applied_state: Arc<AppliedState>,
     environment: Environment,
     clocks: Clocks,
@@ -137,6 +139,7 @@ impl Readers {
         applied_state: &Arc<AppliedState>,
         clocks: &Clocks,
     ) -> Readers {
+        let downcasts = Arc::new(Downcasts::new());
         let queues = [Lane::Short, Lane::Queries, Lane::Trials].map(|lane| {
             let (queue, jobs) = Queue::new();
             for _ in 0..lane.threads(environment.system.processors()) {
@@ -149,6 +152,7 @@ impl Readers {
                     streams: tier.streams().clone(),
                     missed: Cell::default(),
                     credits: Default::default(),
+                    downcasts: downcasts.clone(),
                     lifecycle: lifecycle.clone(),
                 };
                 environment.spawn_permanent_worker(lane.thread_name(), reader.run(jobs.clone()));
@@ -161,6 +165,7 @@ impl Readers {
                 .into(),
             dispatched: Arc::default(),
             trials: Arc::default(),
+            downcasts,
             applied_state: applied_state.clone(),
             environment: environment.clone(),
             clocks: clocks.clone(),
@@ -232,10 +237,22 @@ impl Readers {
         };
         // Only a page that needs application code waits for the threads of queries.
         let page = self.dispatch(|reply| Job::Events(wanted.clone(), reply)).await?;
-        if version.is_none_or(|version| page.events.iter().all(|event| event.version <= version)) {
+        let Some(version) = version.filter(|version| page.events.iter().any(|event| event.version > *version)) else {
             return Ok(page);
+        };
+        let cached = || {
+            self.downcasts
+                .cached(&self.applied_state.catalog(), &wanted.stream, &page, version, bytes_max)
+        };
+        if let Some(converted) = cached().filter(|it| it.events.len() == page.events.len()) {
+            return Ok(converted);
         }
-        wanted.version = version;
+        let _turn = self
+            .downcasts
+            .turns
+            .acquire(&format!("{}.v{version}", wanted.stream), 1)
+            .await;
+        wanted.version = Some(version);
         self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
             .await
     }
@@ -346,6 +363,7 @@ struct Reader {
     /// The offloaded block for lack of which the current read has failed.
     missed: Cell<Option<BlockRef>>,
     credits: trials::Credits,
+    downcasts: Arc<Downcasts>,
     lifecycle: Lifecycle,
 }
 
@@ -469,80 +487,6 @@ impl Reader {
                 end: Offset(0),
             }),
         }
-    }
-
-    /// Downcasts the page's events to `version`. The page is cut off at the first event that cannot be converted, and
-    /// an error is returned only if that is its first event.
-    fn downcast_page(
-        &mut self,
-        stream: &str,
-        mut page: EventPage,
-        version: u16,
-        bytes_max: usize,
-    ) -> Result<EventPage, ReadError> {
-        if page.events.iter().all(|event| event.version <= version) {
-            return Ok(page);
-        }
-        let catalog = self.shared.read().machine.catalog().clone();
-        let spent_before = self.applications.total_fuel_spent();
-        let (mut bytes, mut end) = (0, Ok(page.events.len()));
-        for (position, event) in page.events.iter_mut().enumerate() {
-            // Limit the fuel and the output size, because other reads wait for this thread and a program can expand a
-            // small input greatly.
-            let spent = self.applications.total_fuel_spent().saturating_sub(spent_before);
-            if bytes >= bytes_max || spent >= DOWNCAST_PAGE_FUEL {
-                end = Ok(position);
-                break;
-            }
-            if event.version > version {
-                match self.downcast_event(&catalog, stream, event, version) {
-                    Ok(value) => (event.value, event.version) = (value, version),
-                    Err(error) => {
-                        end = if position == 0 { Err(error) } else { Ok(position) };
-                        break;
-                    }
-                }
-            }
-            bytes += event.value.len();
-        }
-        self.applications.end_entry();
-        page.events.truncate(end?);
-        Ok(page)
-    }
-
-    /// Returns the value of an event, downcast to `version`.
-    fn downcast_event(
-        &mut self,
-        catalog: &Catalog,
-        stream: &str,
-        event: &Event,
-        version: u16,
-    ) -> Result<Bytes, ReadError> {
-        let unserved = |why: String| ReadError::EventVersionUnserved {
-            stream: stream.to_owned(),
-            offset: event.offset,
-            version,
-            reason: why,
-        };
-        let Some(chain) = catalog.downcast_chain(stream, event.version, version) else {
-            return Err(unserved(format!(
-                "it was emitted in version {}, and no activated version of the application has a downcast from \
-                     that version: deploy a version whose manifest has one, or request version {}",
-                event.version, event.version
-            )));
-        };
-        let value = &event.value;
-        let mut downcast = chain.convert(value, &mut self.applications);
-        if let Err(TransformError::Failed(_)) = downcast {
-            // Retry on a fresh instance, because earlier calls may have used up this instance's resources.
-            self.applications.end_entry();
-            downcast = chain.convert(value, &mut self.applications);
-        }
-        downcast.map_err(|error| match error {
-            TransformError::Failed(why) => unserved(machine::translate(&why.to_string())),
-            // This failure is local to this node and temporary.
-            TransformError::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
-        })
     }
 
     fn batches(&self, stream: &str, range: Range<Offset>, bytes_max: usize) -> Result<BatchPage, ReadError> {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Admin;
+use client::wire::DowncastReplacement;
 use client::wire::{ChangeRecord, Stage};
 use environment::Environment;
 
@@ -29,6 +30,10 @@ pub struct InstallArguments {
     /// Use code that is linked into the nodes' binary; the directory then contains only the manifest
     #[arg(long)]
     pub native: bool,
+    /// Let a new stream permanently continue a Kafka topic of one partition, with its offsets and consumer groups; the
+    /// default topic has the stream's name (repeatable)
+    #[arg(long, value_name = "STREAM[=TOPIC]", value_parser = continued_topic)]
+    pub continue_topic: Vec<(String, String)>,
     /// Show the checks, the steps and how to undo them, without changing anything (exit code 5: warnings, 6: would be
     /// rejected)
     #[arg(long)]
@@ -77,6 +82,14 @@ pub struct UpgradeArguments {
     /// Switch without first checking that the new version can read every stored row
     #[arg(long, conflicts_with = "verify_data")]
     pub skip_scan: bool,
+    /// Permanently replace the downcasts of stored events with those of this manifest, in the whole stream or in the range
+    /// that contains the offset (repeatable)
+    #[arg(long, value_name = "STREAM[@OFFSET]", value_parser = replaced_range)]
+    pub replace_downcasts: Vec<DowncastReplacement>,
+    /// Let a new stream permanently continue a Kafka topic of one partition, with its offsets and consumer groups; the
+    /// default topic has the stream's name (repeatable)
+    #[arg(long, value_name = "STREAM[=TOPIC]", value_parser = continued_topic)]
+    pub continue_topic: Vec<(String, String)>,
     #[command(flatten)]
     pub rehearsal: RehearsalFlags,
     /// Abort the upgrade after the rehearsal instead of switching (exit code 5: some commands had different results)
@@ -90,6 +103,18 @@ pub struct UpgradeArguments {
     pub cluster: ClusterFlags,
 }
 
+fn continued_topic(text: &str) -> Result<(String, String), std::convert::Infallible> {
+    let (stream, topic) = text.split_once('=').unwrap_or((text, text));
+    Ok((stream.to_owned(), topic.to_owned()))
+}
+
+fn replaced_range(text: &str) -> Result<DowncastReplacement, std::num::ParseIntError> {
+    Ok(match text.split_once('@') {
+        Some((stream, offset)) => DowncastReplacement::new(stream, Some(offset.parse()?)),
+        None => DowncastReplacement::new(text, None),
+    })
+}
+
 impl InstallArguments {
     /// Installs the application.
     ///
@@ -99,16 +124,20 @@ impl InstallArguments {
         let package = Package::read(&self.directory, self.native)?;
         let admin = self.cluster.admin(&environment)?;
         let name = package.manifest.application.clone();
+        let options = PlanOptions {
+            continue_topics: self.continue_topic,
+            ..PlanOptions::default()
+        };
         let list = admin.apps().await?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
             if let Some(again) = already_deployed::find(&admin, app, &package).await? {
-                return resume_existing(again, &admin, &package, None, &self.cluster, &environment).await;
+                resume_existing(again, &admin, &package, None, &self.cluster, &environment).await?;
+                return super::repeated::require_stream_options(&admin, &package, &options).await;
             }
             if let Some(version) = app.in_force {
                 return Err(already_installed_error(version, &package, &self.directory).into());
             }
         }
-        let options = PlanOptions::default();
         if self.dry_run {
             return dry_run::run(&admin, &package, &options, &self.cluster, &environment).await;
         }
@@ -145,6 +174,8 @@ impl UpgradeArguments {
             verify_data: self.verify_data,
             replace: self.replace,
             skip_scan: self.skip_scan,
+            replace_downcasts: self.replace_downcasts,
+            continue_topics: self.continue_topic,
         };
         if let Some(app) = app
             && let Some(again) = already_deployed::find(&admin, app, &package).await?
@@ -159,7 +190,8 @@ impl UpgradeArguments {
                 let remedy = format!("Run `seachange change abort {}`, and try again.", change.id);
                 return Err(CliError::new(Exit::Blocked, what, remedy).into());
             }
-            return resume_existing(again, &admin, &package, Some(&options), &self.cluster, &environment).await;
+            resume_existing(again, &admin, &package, Some(&options), &self.cluster, &environment).await?;
+            return super::repeated::require_stream_options(&admin, &package, &options).await;
         }
         if app.and_then(|app| app.in_force).is_none() {
             let remedy = format!("To install it: seachange app install {}", self.directory.display());

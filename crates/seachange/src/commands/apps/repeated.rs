@@ -3,7 +3,7 @@
 use client::Admin;
 use client::wire::{ChangeRecord, RehearsalRequest, Stage};
 
-use super::package::PlanOptions;
+use super::package::{Package, PlanOptions};
 use crate::cli::compat;
 use crate::cli::exit::{CliError, Exit};
 
@@ -44,6 +44,52 @@ pub(crate) async fn require_options(admin: &Admin, change: &ChangeRecord, option
         return Ok(());
     }
     Err(conflict(change, &flags).into())
+}
+
+/// Fails if a version that was already deployed has not had the requested effects on its streams.
+pub(super) async fn require_stream_options(
+    admin: &Admin,
+    package: &Package,
+    options: &PlanOptions,
+) -> anyhow::Result<()> {
+    let mut flag = None;
+    for (stream, topic) in &options.continue_topics {
+        if admin
+            .stream_formats(stream)
+            .await?
+            .continues
+            .is_none_or(|it| it.topic != *topic)
+        {
+            flag = Some("--continue-topic");
+        }
+    }
+    for replacement in &options.replace_downcasts {
+        let streams = package
+            .manifest
+            .streams
+            .iter()
+            .filter(|it| it.name == replacement.stream);
+        let declared = Vec::from_iter(streams.flat_map(|it| &it.downcasts));
+        let ranges = admin.stream_formats(&replacement.stream).await?.ranges;
+        let selected = ranges.iter().filter(|it| {
+            replacement
+                .offset
+                .is_none_or(|offset| (it.start..it.end).contains(&offset))
+        });
+        let mut stored = selected.flat_map(|range| range.chains.iter().flatten());
+        if stored.any(|cast| {
+            declared
+                .iter()
+                .any(|it| (it.from, it.to) == (cast.from, cast.to) && it.program != cast.program)
+        }) {
+            flag = Some("--replace-downcasts");
+        }
+    }
+    let Some(flag) = flag else {
+        return Ok(());
+    };
+    let what = format!("{flag} was not applied, because this version was deployed without it");
+    Err(CliError::new(Exit::Blocked, what, "Deploy it again with a higher version number.").into())
 }
 
 /// Returns the error for a change that differs from the request in the given flags.

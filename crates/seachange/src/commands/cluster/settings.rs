@@ -116,6 +116,7 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::Voters) => "new members become voters, and no spare replaces a dead voter",
         Some(Setting::ErasureSeconds) => "deleted values can stay in the nodes' files",
         Some(Setting::ConsumerSessionSeconds) => "sessions of the consumer protocol last 45 seconds",
+        Some(Setting::TopicListVersions) => "topic lists omit the names STREAM.vN",
         None => "not set",
     }
 }

@@ -2,5 +2,6 @@
 
 pub mod bookmark;
 pub mod consumer;
+mod formats;
 pub mod stream;
 pub mod tail;

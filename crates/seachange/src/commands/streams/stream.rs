@@ -1,4 +1,4 @@
-//! `seachange stream`: lists streams and trims their oldest events.
+//! `seachange stream`: lists streams, shows their formats and trims their oldest events.
 
 use client::wire::ConsumerRecord;
 use environment::Environment;
@@ -12,6 +12,9 @@ pub enum Command {
     /// List streams with their start and end offsets, and their size on the responding node
     #[command(after_help = "Example:\n  seachange stream list --json")]
     List(ClusterFlags),
+    /// Show the event version and the downcasts of each range of offsets, and the readers that depend on them
+    #[command(after_help = "Example:\n  seachange stream formats ledger.transfers")]
+    Formats(super::formats::FormatsArguments),
     /// Permanently delete the events before an offset
     #[command(after_help = TRIM_HELP)]
     Trim(TrimArguments),
@@ -45,6 +48,7 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(cluster) => list(cluster, environment).await,
+            Command::Formats(arguments) => super::formats::run(arguments, environment).await,
             Command::Trim(arguments) => trim(arguments, environment).await,
         }
     }

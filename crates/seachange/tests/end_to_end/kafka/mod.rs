@@ -7,6 +7,7 @@ mod http;
 mod migration;
 mod permissions;
 mod protocol;
+mod readers;
 mod records;
 mod tiering;
 mod transactions;
@@ -25,6 +26,8 @@ use crate::binary::{CommandLine, program, start_cluster};
 
 pub use self::administration::add_acl;
 pub use self::consumer_protocol::use_consumer_protocol;
+pub use self::readers::continue_topic;
+pub use self::records::repeat_keyed_record;
 pub use self::transactions::use_level_3;
 
 pub const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];

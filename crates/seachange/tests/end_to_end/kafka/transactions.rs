@@ -7,7 +7,7 @@ use super::*;
 const ID: &str = "x";
 
 impl Connection {
-    async fn init(&mut self) -> Producer {
+    pub(super) async fn init(&mut self) -> Producer {
         let request = InitProducerId {
             transactional_id: Some(ID.into()),
             timeout_ms: 600_000,
@@ -22,7 +22,7 @@ impl Connection {
     }
 
     /// Writes the first record of a transaction.
-    async fn write(&mut self, producer: &Producer, topic: &str, (key, value): (&str, &str)) -> Produced {
+    pub(super) async fn write(&mut self, producer: &Producer, topic: &str, (key, value): (&str, &str)) -> Produced {
         let sequenced = Sequenced {
             producer: producer.id as u64,
             epoch: producer.epoch as u16,
@@ -36,7 +36,7 @@ impl Connection {
         self.call_in(12, &request).await.topics.remove(0).1.remove(0)
     }
 
-    async fn end(&mut self, producer: Producer, commits: bool) -> Producer {
+    pub(super) async fn end(&mut self, producer: Producer, commits: bool) -> Producer {
         let request = EndTxn {
             transactional_id: ID.into(),
             producer,

@@ -50,6 +50,16 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(crate::kafka::use_level_3(cluster)),
     },
     Step {
+        name: "command-records",
+        features: &[Feature::CommandRecords],
+        run: |cluster| Box::pin(crate::kafka::repeat_keyed_record(cluster)),
+    },
+    Step {
+        name: "continued-topic",
+        features: &[Feature::StreamFormats, Feature::ContinuedTopics],
+        run: |cluster| Box::pin(crate::kafka::continue_topic(cluster)),
+    },
+    Step {
         name: "kafka-import",
         features: &[
             Feature::KafkaImports,

@@ -395,7 +395,7 @@ pub struct StreamSpec {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DowncastSpec {
-    /// The input version: either the emitted version or the output of another downcast.
+    /// The input version: the emitted version, the output of another downcast, or the version of stored events.
     pub from: u16,
     /// The output version.
     pub to: u16,

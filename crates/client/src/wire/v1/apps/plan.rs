@@ -50,6 +50,12 @@ pub struct ChangePlan {
     /// Whether to switch without the default check of the stored rows. Ignored below level 4, which has no such check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_scan: bool,
+    /// The stored events whose downcasts are permanently replaced by those of this manifest at the switch. Requires level 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replace_downcasts: Vec<crate::wire::DowncastReplacement>,
+    /// The topic that each of these streams permanently continues from the switch on. Requires level 5.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub continue_topics: std::collections::BTreeMap<String, String>,
 }
 
 impl ChangePlan {
@@ -68,6 +74,8 @@ impl ChangePlan {
             verify_data: false,
             replace: false,
             skip_scan: false,
+            replace_downcasts: Vec::new(),
+            continue_topics: Default::default(),
         }
     }
 

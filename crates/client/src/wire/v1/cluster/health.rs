@@ -218,6 +218,12 @@ pub enum HealthCode {
     ErasureOverdue = 72,
     /// A node has given up events, which other members may still have.
     EventsLost = 73,
+    /// A reader cannot receive an event in its version, because a downcast is missing or fails.
+    EventsUnserved = 74,
+    /// A pinned Kafka group commits under a topic name that selects another event version.
+    PinIgnored = 75,
+    /// A topic has the name of an application's stream, so Kafka clients do not receive the stream's events.
+    StreamHidden = 76,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

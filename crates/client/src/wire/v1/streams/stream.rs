@@ -7,6 +7,9 @@ pub const STREAM_FROM_HEADER: &str = "seachange-stream-from";
 pub const STREAM_START_HEADER: &str = "seachange-stream-start";
 /// The response header with the stream's end offset (the offset of its next event) at the time of the request.
 pub const STREAM_END_HEADER: &str = "seachange-stream-end";
+/// The response header of a stream that continues a topic. The offsets before its value can have gaps, because transaction
+/// markers and aborted records are omitted.
+pub const STREAM_GAPS_HEADER: &str = "seachange-stream-gaps-before";
 
 /// The state of a stream on the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

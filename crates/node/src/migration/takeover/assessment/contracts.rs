@@ -9,13 +9,15 @@ use machine::manifest::CommandSpec;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{Contract, Manifest};
 
-use super::{Assessment, Inventory};
+use super::{Assessment, Inventory, formats};
+use crate::migration::formats::SourceFormats;
 
 /// The parts of the source's contracts that its list of applications omits.
 #[derive(Default)]
 pub(in crate::migration::takeover) struct Details {
     internal: BTreeMap<String, BTreeSet<String>>,
     consumers: Vec<ConsumerRecord>,
+    formats: Vec<(String, SourceFormats)>,
 }
 
 /// Returns the source's and this cluster's version of each migrated application.
@@ -58,11 +60,15 @@ pub(super) async fn details(
     if has_event_versions {
         details.consumers = source.stream_consumers().await?.consumers;
     }
+    details.formats = formats::read(assessment, inventory, source).await?;
     Ok(details)
 }
 
 pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
-    let (mut findings, nothing) = (Vec::new(), Contract::default());
+    let (mut findings, nothing) = (
+        formats::findings(assessment, &source.contracts.formats),
+        Contract::default(),
+    );
     for (theirs, own, contract) in pairs(assessment, source) {
         let (contract, subject) = (
             contract.unwrap_or(&nothing),
@@ -70,7 +76,13 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         );
         for (name, effect) in commands(theirs, &source.contracts, own, contract)
             .into_iter()
-            .chain(events(theirs, &source.contracts, own, contract))
+            .chain(events(
+                theirs,
+                &source.contracts,
+                own,
+                contract,
+                assessment.catalog.has(machine::Feature::StreamFormats),
+            ))
         {
             // A revert must remain possible.
             let (status, advice) = if assessment.is_revert() {
@@ -162,7 +174,13 @@ fn commands(theirs: &VersionInfo, details: &Details, own: &Manifest, contract: &
 }
 
 /// Returns the name and the effect of each incompatible stream.
-fn events(theirs: &VersionInfo, details: &Details, own: &Manifest, contract: &Contract) -> Vec<(String, String)> {
+fn events(
+    theirs: &VersionInfo,
+    details: &Details,
+    own: &Manifest,
+    contract: &Contract,
+    has_formats: bool,
+) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for spec in theirs
         .manifest
@@ -175,14 +193,18 @@ fn events(theirs: &VersionInfo, details: &Details, own: &Manifest, contract: &Co
         if after < before {
             add(format!("lowers the event version of {stream} from {before} to {after}"));
         }
-        for consumer in details.consumers.iter().filter(|it| it.stream == *stream) {
-            if let Some(pin) = consumer
-                .event_version
-                .filter(|pin| *pin < after && contract.events.downcasts_of(stream, after, *pin).is_none())
-            {
+        let consumers = details.consumers.iter().filter(|it| it.stream == *stream);
+        let pinned = consumers.filter_map(|it| Some((&it.name, it.event_version?)));
+        let formats = details.formats.iter().filter(|(name, _)| name == stream);
+        let current = formats.clone().filter_map(|(_, it)| it.imported.ranges.last()).next();
+        let inherits = |version| has_formats && current.is_some_and(|it| it.chains.contains_key(&(after, version)));
+        let groups = formats
+            .flat_map(|(_, it)| &it.readers)
+            .map(|(name, version)| (name, *version));
+        for (name, version) in BTreeSet::from_iter(pinned.chain(groups)) {
+            if version < after && !inherits(version) && contract.events.downcasts_of(stream, after, version).is_none() {
                 add(format!(
-                    "has no downcast of {stream} to version {pin}, which consumer {} reads",
-                    consumer.name
+                    "has no downcast of {stream} to version {version}, which consumer {name} reads"
                 ));
             }
         }

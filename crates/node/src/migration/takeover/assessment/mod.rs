@@ -5,6 +5,7 @@
 mod advice;
 mod contracts;
 mod coverage;
+mod formats;
 mod inventory;
 mod layouts;
 mod local_state;
