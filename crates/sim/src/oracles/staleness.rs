@@ -102,6 +102,7 @@ fn is_background_work(body: &Body) -> bool {
         Body::StepTakeover(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
+            | Body::ImportFormattedEvents(_)
             | Body::ConvertRows(_)
             | Body::FillIndex(_)
             | Body::FillTable(_)

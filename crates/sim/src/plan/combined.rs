@@ -6,7 +6,8 @@ use crate::script::{Action, Event, NodeSelector, Script};
 use crate::workloads::{Operation, Workload};
 use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 
-const DRAWN_SEPARATELY: [Operation; 4] = [
+const DRAWN_SEPARATELY: [Operation; 5] = [
+    Operation::Reformat,
     Operation::Release,
     Operation::Hotfix,
     Operation::Switchover,
@@ -42,6 +43,7 @@ pub fn plan(seed: u64) -> Script {
         }
     }
     plan.draw_releases(Rng::new(seed, "releases"));
+    plan.draw_formats(Rng::new(seed, "formats"));
     let mut topology = Rng::new(seed, "topology");
     if nodes == 3 && topology.per_mille(700) {
         plan.draw_topology(topology);
@@ -86,6 +88,15 @@ impl Plan {
                 self.push(at + 2 * SECOND, Action::Operate(Operation::Upgrade));
             }
             self.push(at + rng.below(SECOND / 2), Action::Operate(Operation::Release));
+        }
+    }
+
+    /// Draws releases that change the format of the events, the first of them early.
+    fn draw_formats(&mut self, mut rng: Rng) {
+        if rng.per_mille(250) {
+            for latest in [4 * SECOND, self.length, self.length] {
+                self.push(rng.below(latest), Action::Operate(Operation::Reformat));
+            }
         }
     }
 

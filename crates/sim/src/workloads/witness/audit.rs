@@ -47,6 +47,7 @@ pub(super) struct Model {
     pub sent: Vec<(Id, client::HttpRequest)>,
     /// Whether a cluster serves with Kafka records or offsets that it has reported as incomplete, or has never copied.
     pub may_split_transactions: bool,
+    pub formats: super::formats::Formats,
     /// For each reported loss, the first command that it cannot affect.
     reported: BTreeMap<Loss, Id>,
 }
@@ -69,7 +70,7 @@ impl Model {
         }
     }
 
-    fn excuses(&self, loss: Loss, id: Id) -> bool {
+    pub fn excuses(&self, loss: Loss, id: Id) -> bool {
         let covers = |loss| self.reported.get(&loss).is_some_and(|first| id < *first);
         covers(loss) || covers(Loss::Rows)
     }
@@ -138,6 +139,7 @@ impl Witness<'_> {
 
     /// Checks the invariants. Returns `false` if the state could not be read within one era.
     pub(super) async fn audit(&self) -> Result<bool, Finding> {
+        self.audit_formats().await?;
         let era = self.context.disruptions();
         let (acknowledged, trimmed) = {
             let model = self.model.lock();

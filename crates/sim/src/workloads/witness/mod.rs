@@ -6,6 +6,7 @@ mod audit;
 mod clients;
 mod clusters;
 mod cutovers;
+mod formats;
 mod losses;
 mod operations;
 mod upgrades;

@@ -79,6 +79,8 @@ operations! {
     Switchover "switchover";
     /// Cuts off the first cluster's voters, and promotes its standbys.
     Promote "promote";
+    /// Deploys releases, and gives each release from now on its own downcasts.
+    Reformat "reformat";
 }
 
 impl Witness<'_> {
@@ -124,6 +126,7 @@ impl Witness<'_> {
         match operation {
             Operation::Upgrade => self.upgrade(serving).await,
             Operation::Release => self.release(serving).await,
+            Operation::Reformat => self.reformat(serving).await,
             Operation::Hotfix => self.hotfix(serving).await,
             Operation::Revert => self.revert(either, is_final).await,
             Operation::Finalize => self.finalize(either).await,

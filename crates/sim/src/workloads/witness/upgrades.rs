@@ -45,7 +45,9 @@ impl Witness<'_> {
     }
 
     async fn plan(&self, side: Side, release: u32, options: &PlanOptions) -> anyhow::Result<()> {
-        let package = Package::new(manifest(release, self.engine)?, PackagedCode::Native);
+        let mut manifest = manifest(release, self.engine)?;
+        self.model.lock().formats.declare(&mut manifest);
+        let package = Package::new(manifest, PackagedCode::Native);
         package.plan(&self.clusters.sides[side], options).await.map(drop)
     }
 
