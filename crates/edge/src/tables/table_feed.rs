@@ -46,8 +46,9 @@ impl Parameters for RowChangesParameters {
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/changes", tag = "reads", operation_id = "follow_table",
     params(
-        RowChangesParameters, ClientVersion,
+        RowChangesParameters,
         ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that the client received."),
+        ClientVersion,
     ),
     responses(
         (status = 200, description = "Rows and changes.", content(
