@@ -212,6 +212,8 @@ async fn bucket_failures_are_retriable_and_reported() {
     assert_ne!(backup.code, 0, "the backup would be incomplete");
     std::fs::rename(&away, &bucket).unwrap();
     assert_complete_over_kafka(&mut Connection::to_leader(&tiered.cluster).await).await;
+    // The scrub may have seen the altered object, and its next round is a minute away.
+    tiered.line().ok(&["backup", "scrub"]);
     until("the recovery", || is_healthy(&tiered.line())).await;
     let log = std::fs::read_to_string(tiered.cluster.nodes()[0].log_path()).unwrap();
     assert!(!log.contains(node::log_code::DATA_DAMAGED), "{log}");
