@@ -52,9 +52,8 @@ impl Machine {
             Body::SetLeaderZones(zones) => crate::topology::set_leader_zones(self.catalog_mut(), index, zones),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::RaiseWithout(requested) => self.raise_level(index, requested, &*world.txn)?,
-            Body::CommitConsumer(_) | Body::RemoveConsumer(_) | Body::PinConsumer(_) => {
-                self.on_consumer(index, &body)?
-            }
+            Body::CommitConsumer(_) | Body::RemoveConsumer(_) => self.on_consumer(index, &body)?,
+            Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
             Body::TrimStreams(trim) => self.trim_streams(index, trim, world)?,
             Body::StepTiering(step) => self.step_tiering(index, step, world)?,
             Body::ReportTiering(report) => self.report_tiering(index, &report, world)?,
@@ -115,7 +114,6 @@ impl Machine {
         match body {
             Body::CommitConsumer(commit) => Ok(self.commit_consumer(index, commit)),
             Body::RemoveConsumer(remove) => Ok(self.remove_consumer(index, remove)),
-            Body::PinConsumer(pin) => Ok(self.pin_consumer(index, pin)),
             other => misrouted(other),
         }
     }

@@ -251,7 +251,7 @@ async fn manifest_error_names_its_line() {
         (6, "[[streams]]; name = 'counter.a'; event_version = 0 #"),
         (
             6,
-            "[[streams]]; name = 'counter.a'; downcasts = [; { from = 2, to = 1, program = '.' } #; ]",
+            "[[streams]]; name = 'counter.a'; downcasts = [; { from = 2, to = 2, program = '.' } #; ]",
         ),
         (6, "[[expected_differences]]; at = 'nowhere' #"),
         (6, "[[moves]] #; from = 'c'; to = 'd'"),

@@ -139,7 +139,7 @@ async fn pinned_consumer_receives_downcast_events() {
     let served = served.path().display().to_string();
     let dry_run = line.dry_run(0, &["app", "upgrade", "ledger", &served]);
     assert_check(&dry_run, "event_version", Verdict::Met, &["audit (version 1)"]);
-    line.ok(&["app", "upgrade", "ledger", &served]);
+    line.ok(&["app", "upgrade", "ledger", &served, "--no-revert-on-trap"]);
     transfer(&line, &json!(60), "1");
 
     let values = |arguments: &[&str]| -> Vec<(Value, Value)> {

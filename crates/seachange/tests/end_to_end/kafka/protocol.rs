@@ -225,9 +225,9 @@ async fn traffic_lag_and_limits_are_reported() {
         ..Default::default()
     };
     assert_eq!(leader.call_in(3, &join).await.code, Code::GROUP_MAX_SIZE_REACHED);
-    let share_heartbeat = [0, 0, 0, 13, 0, 76, 0, 0, 0, 0, 0, 1, 0, 3, b'n', b'e', b'w'];
-    assert_eq!(leader.send_raw(&share_heartbeat).await, None);
-    log_line(&cluster.nodes()[0], &["ShareGroupHeartbeat", "\"new\""]).await;
+    let share_fetch = [0, 0, 0, 13, 0, 78, 0, 0, 0, 0, 0, 1, 0, 3, b'n', b'e', b'w'];
+    assert_eq!(leader.send_raw(&share_fetch).await, None);
+    log_line(&cluster.nodes()[0], &["ShareFetch", "\"new\""]).await;
 
     let options = client::Options::new(cluster.addresses());
     let admin = client::Admin::new(environment::real::environment(), options).unwrap();

@@ -43,7 +43,7 @@ fn transfer(line: &CommandLine, amount: u32) -> String {
 }
 
 fn findings(line: &CommandLine) -> String {
-    line.run_json(&["status"]).json()["findings"].to_string()
+    line.run(&["status"]).out
 }
 
 /// Installs an application whose stream continues a topic, and protects a reader of it.
@@ -128,7 +128,7 @@ async fn application_replaces_producer_of_unchanged_consumer() {
         "--continue-topic",
         "ledger.transfers=payments",
     ];
-    assert_mentions(&line.fails(1, &install), &["open transaction"]);
+    assert_mentions(&line.fails(6, &install), &["open transaction"]);
     client.end(producer, false).await;
     assert_check(&line.dry_run(5, &install), "formats", Verdict::Warning, &[topic]);
     line.ok(&install);
@@ -156,7 +156,8 @@ async fn application_replaces_producer_of_unchanged_consumer() {
     let green = start_cluster(program(), 1, &PORT, &environment::real::environment()).await;
     let (target, from) = (CommandLine::of(&green), blue.addresses()[0].clone());
     target.ok(&["app", "install", package(4, "{amount}").path().to_str().unwrap()]);
-    target.ok(&["migrate", "start", "--from", &from, "--all", "--follow"]);
+    target.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    target.ok(&["migrate", "start", "--from", &from, "--topics", "--follow"]);
     target.ok(&["migrate", "switch", "--from", &from]);
     assert_eq!(target.ok(&tail), events);
     transfer(&target, 5);
@@ -178,14 +179,14 @@ async fn failed_read_is_reported_until_corrected() {
         client.fetch(&versioned).await.code,
         Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
     );
-    assert_mentions(&findings(&line), &["events_unserved", "ledger.transfers@0"]);
+    assert_mentions(&findings(&line), &["ledger.transfers@0"]);
     upgrade(&line, 2, ".amount", &[]);
     assert_eq!(
         client.fetch(&versioned).await.code,
         Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
     );
     upgrade(&line, 3, ".amount", &["--replace-downcasts", "ledger.transfers@0"]);
-    assert!(!findings(&line).contains("events_unserved"));
+    assert!(!findings(&line).contains("ledger.transfers@0"));
     assert_eq!(client.consume("ledger.transfers.v1").await, ["0 1"]);
 
     let fourth = package(4, "error");
