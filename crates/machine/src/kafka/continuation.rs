@@ -139,7 +139,7 @@ impl State {
             let cause = if self.first_open(&partition).is_some() {
                 "it has an open transaction: stop its producers, and wait until the transaction has ended"
             } else if !own.is_empty() || own.end > extent(&partition).end {
-                "the stream has had events of its own: declare a new one"
+                "the stream has already had events: declare a new one"
             } else {
                 continue;
             };
