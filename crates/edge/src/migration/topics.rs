@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use axum::extract::Request;
+use client::Admin;
 use client::wire::{Code, Planned, TopicMigrationRequest};
+use machine::kafka::Topic;
 use machine::log::codec::Codec;
-use machine::migration::model::topics::{Chunk, TopicPage, TopicPageRequest};
+use machine::migration::model::topics::{Chunk, TopicPage, TopicPageRequest, TopicState};
 use machine::migration::topics::TopicMigrationOptions;
 use machine::{Action, Body, Consistency, Feature, Right, TimeMs};
 
@@ -67,6 +69,9 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         let forwarded = update_source(&api, &request, page.cluster, &input.from).await?;
         return Ok(forwarded.map_or(planned, Written::Forwarded));
     }
+    if !catalog.has(Feature::ProducedBytes) && catalog.reversible_switch(&page).is_none() {
+        check_retention(&source, &page, &excluded).await?;
+    }
     let options = TopicMigrationOptions {
         from: input.from,
         follow: input.follow,
@@ -84,6 +89,30 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         announce(&api, &source, page.cluster).await?;
     }
     api.propose_plan(request, Body::MigrateTopics(plan)).await
+}
+
+/// Refuses a copy that retention would truncate, because only the source counts the compressed size of a compacted topic.
+async fn check_retention(source: &Admin, page: &TopicPage, excluded: &BTreeSet<String>) -> Result<(), ApiError> {
+    let is_limited = |state: &TopicState| {
+        let topic = Topic {
+            configs: state.configs.clone(),
+            ..Topic::default()
+        };
+        topic.limits_compacted_bytes()
+    };
+    let mut topics = page.topics.iter();
+    let Some((name, _)) = topics.find(|(name, state)| is_limited(state) && !excluded.contains(*name)) else {
+        return Ok(());
+    };
+    let required = Feature::ProducedBytes.level();
+    if source.level().await.map_err(remote_error)?.level < required.0 {
+        return Ok(());
+    }
+    let reason = format!(
+        "the copy of topic {name} could lose keys, because retention.bytes counts uncompressed bytes below level {required}: \
+         raise this cluster's level, remove the topic's limit, or use --exclude-topic {name}"
+    );
+    Err(codes::from_rejection("migration_invalid", &reason))
 }
 
 /// Read a page of the plain topics

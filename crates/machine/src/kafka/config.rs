@@ -236,6 +236,12 @@ impl Topic {
             .filter(|_| self.text(Config::POLICY).contains("delete"))
     }
 
+    /// Returns whether the topic's retention depends on [`Feature::ProducedBytes`].
+    #[must_use]
+    pub fn limits_compacted_bytes(&self) -> bool {
+        self.is_compacted() && self.retention(Config::RETENTION_BYTES).is_some()
+    }
+
     /// Returns the age at which a record replaces older records with the same key.
     pub(super) fn compaction_lag_ms(&self, catalog: &Catalog) -> Option<u64> {
         let max = self.number(Config::COMPACTION_LAG_MS_MAX);

@@ -217,10 +217,7 @@ impl Inventory {
             ));
         }
         let topic = catalog.imported_topic(target, &definition)?;
-        if topic.is_compacted()
-            && topic.retention(Config::RETENTION_BYTES).is_some()
-            && !catalog.has(Feature::ProducedBytes)
-        {
+        if topic.limits_compacted_bytes() && !catalog.has(Feature::ProducedBytes) {
             self.report.warnings.insert(
                 format!("config:{}:{}", definition.source_name, Config::RETENTION_BYTES.name),
                 "below cluster level 5, it counts a compacted topic's uncompressed bytes, and can delete more than Kafka".to_owned(),

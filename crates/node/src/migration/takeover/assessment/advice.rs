@@ -2,7 +2,7 @@
 
 use client::wire::{ConsumerRecord, GroupRecord, GroupType, GroupsParameters, SettingRecord, TopicDefaults};
 use client::{Admin, Error};
-use machine::kafka::{BROKER_CONFIGS, Config, is_partition};
+use machine::kafka::{BROKER_CONFIGS, is_partition};
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{
     Catalog, ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
@@ -74,6 +74,7 @@ pub(super) fn findings(
     }
     findings.extend(context.unsupported_groups.iter().map(unsupported_group));
     findings.extend(lower_levels(assessment, context.level));
+    findings.extend(missing_features(assessment, context.level));
     findings.extend(uncompressed_retention(assessment, context.level));
     findings.extend(super::local_state::findings(assessment, source));
     findings
@@ -288,8 +289,7 @@ fn uncompressed_retention(assessment: Assessment<'_>, source: Level) -> Vec<Find
     };
     let mut findings = Vec::new();
     for (name, topic) in &catalog.topics {
-        let is_limited = topic.is_compacted() && topic.retention(Config::RETENTION_BYTES).is_some();
-        if is_limited && catalog.maintained_copy(name).is_some() {
+        if topic.limits_compacted_bytes() && catalog.maintained_copy(name).is_some() {
             let message = format!(
                 "topic {name} can lose keys after {when}, because the {cluster} is below level {required}, where \
                  retention.bytes counts uncompressed bytes: raise the topic's limit"
@@ -308,6 +308,17 @@ fn unsupported_group(group: &GroupRecord) -> Finding {
         Feature::ConsumerProtocol.level()
     );
     Finding::new("group_protocol", FindingStatus::Warning, &group.name, message)
+}
+
+/// Reports that the destination lacks features on which the source's clients can rely.
+fn missing_features(assessment: Assessment<'_>, source: Level) -> Option<Finding> {
+    let own = assessment.catalog.cluster.level;
+    let message = format!(
+        "the destination is at level {own}, so clients lose the features of level {source}, such as the idempotency keys of \
+         Kafka records. `seachange level show` lists them: raise the destination's level"
+    );
+    let is_affected = own < source && source >= Feature::CommandRecords.level();
+    is_affected.then(|| Finding::new("lower_level", FindingStatus::Warning, "", message))
 }
 
 /// Reports the guarantees that require level 3 in one of the clusters.
