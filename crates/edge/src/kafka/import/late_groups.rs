@@ -20,12 +20,13 @@ pub(super) fn targets(import: &KafkaImport) -> BTreeMap<String, String> {
 /// Updates the groups in `problems`. A commit stays listed, whereas members are listed only until they leave.
 ///
 /// `commits` has the offsets at the switch. If they are unknown, it receives the current ones.
+/// Returns the groups that cannot be checked, with the reasons.
 pub(super) async fn update(
     source: &mut Source,
     import: &KafkaImport,
     commits: &mut Option<SourceCommits>,
     problems: &mut BTreeMap<String, String>,
-) -> Result<(), String> {
+) -> Result<BTreeMap<String, String>, String> {
     let mut report = KafkaMigrationReport::default();
     report.topics = targets(import);
     let groups = groups::survey(source, &BTreeSet::new(), &mut report).await?;
@@ -70,5 +71,5 @@ pub(super) async fn update(
             problems.entry(key).or_insert(what);
         }
     }
-    result
+    result.map(|()| report.losses)
 }

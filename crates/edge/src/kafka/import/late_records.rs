@@ -48,7 +48,11 @@ pub(super) async fn report(api: &Api, catalog: &Catalog, import: &KafkaImport) -
             let mut commits = catalog.kafka_import_history.commits.clone();
             let checked = late_groups::update(&mut source, import, &mut commits, &mut late).await;
             let checked = checked.map_err(|error| format!("its groups cannot be checked for later commits: {error}"));
-            (late, result.and(checked))
+            for (name, reason) in checked.iter().flatten() {
+                let warning = format!("later commits are not detected: {reason}");
+                report.warnings.insert(name.clone(), warning);
+            }
+            (late, result.and(checked.map(drop)))
         }
         Err(error) => (import.problems.clone(), Err(error)),
     };
