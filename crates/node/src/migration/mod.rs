@@ -15,6 +15,7 @@ pub(crate) mod remote;
 pub(crate) mod rollback;
 pub(crate) mod takeover;
 pub(crate) mod topics;
+mod transform;
 
 use crate::background::NotLeading;
 

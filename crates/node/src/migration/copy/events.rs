@@ -7,7 +7,8 @@ use client::wire::StreamRecord;
 use machine::formats::ImportedFormats;
 use machine::migration::model::journal::PageStatus;
 use machine::{
-    Body, Feature, ImportEvents, ImportedEvent, Index, Offset, PlanMigration, StreamStatus, TimeMs, TrimStreams,
+    Body, Feature, ImportEvents, ImportedEvent, Index, Offset, PlanMigration, StreamStatus, TRANSFORM, TimeMs,
+    TrimStreams,
 };
 use tracing::debug;
 
@@ -46,6 +47,20 @@ impl Copier {
             return Err(Error::Blocked(machine::migration::RECOVERED_SOURCE.to_owned()));
         }
         Ok(())
+    }
+
+    /// Installs the application that runs the downcasts in `formats`, if it is missing. Returns whether that is in progress.
+    async fn awaits_interpreter(
+        &self,
+        job: Job<'_>,
+        reader: &mut Reader,
+        formats: Option<&ImportedFormats>,
+    ) -> Result<bool, Error> {
+        let mut ranges = formats.into_iter().flat_map(|formats| &formats.ranges);
+        if job.catalog.active_version(TRANSFORM).is_some() || ranges.all(|range| range.chains.is_empty()) {
+            return Ok(false);
+        }
+        reader.installer.is_pending(&*self.commands, job.catalog).await
     }
 
     /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
@@ -95,6 +110,9 @@ impl Copier {
                 from => (from, read(&source, name, from).await?),
             };
             let formats = read_formats(&source, job, name, from).await?;
+            if self.awaits_interpreter(job, reader, formats.as_ref()).await? {
+                continue;
+            }
             if !is_caught_up {
                 self.require_same_history(&source, job).await?;
             }

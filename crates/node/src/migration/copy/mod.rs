@@ -66,6 +66,8 @@ struct Reader {
     turn: usize,
     /// The positions of the streams whose local events have been compared with the source's.
     checked_streams: BTreeSet<usize>,
+    /// Provides the interpreter for the downcasts of copied events.
+    installer: super::transform::Installer,
     /// Whether the log may record a problem that a successful read must clear.
     has_error: bool,
 }

@@ -2,7 +2,6 @@
 //! reverted.
 
 mod reverse;
-mod transform;
 
 use std::sync::Arc;
 
@@ -15,9 +14,9 @@ use tracing::{info, warn};
 
 use self::reverse::Reversal;
 pub(super) use self::reverse::irreversible_tables;
-use self::transform::Installer;
 use super::Error;
 use super::remote::{RemoteClusters, require_current};
+use super::transform::Installer;
 use crate::background::StateWatch;
 use crate::limits::TAKEOVER_PAUSE;
 

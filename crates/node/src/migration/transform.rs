@@ -1,4 +1,4 @@
-//! Installs the application that runs jq programs, if a reverse migration needs it.
+//! Installs the application that runs jq programs, if a migration needs it.
 
 use bytes::Bytes;
 use host::transform;
@@ -57,7 +57,7 @@ async fn install(commands: &dyn Commands) -> Result<Installer, Error> {
     for body in entries {
         match commands.propose(body).await? {
             Decision::Planned(id) => {
-                info!(change = %id, "installing the application {TRANSFORM} for a reverse migration");
+                info!(change = %id, "installing the application {TRANSFORM} for a migration");
                 return Ok(Installer::Planned(id));
             }
             Decision::Refused { reason, .. } => {
