@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::lookups::{declared_chains, emitted_version};
-use super::model::{FormatOptions, FormatRange, ImportedFormats};
+use super::model::{ContinuedTopic, FormatOptions, FormatRange, ImportedFormats};
 use crate::apps::contract::events::application_of;
 use crate::{Catalog, Feature, Machine, Manifest, Offset, TRANSFORM};
 
@@ -150,7 +150,11 @@ impl Machine {
         );
         self.catalog_mut().stream_formats.insert(stream.to_owned(), ranges);
         self.prune_formats(stream);
-        if let Some((name, mut continued)) = imported.continued {
+        // A topic of this cluster's own clients keeps its name, even if it has the same id. The cutover reports it.
+        let is_taken = |(name, continued): &(String, ContinuedTopic)| {
+            catalog.has_unrelated_topic(name, continued.incarnation) && catalog.cluster.service.successor().is_none()
+        };
+        if let Some((name, mut continued)) = imported.continued.filter(|it| !is_taken(it)) {
             stream.clone_into(&mut continued.stream);
             self.catalog_mut()
                 .continued_topics

@@ -6,9 +6,10 @@
 use super::source::split_version;
 use super::{ApplyContext, ChangeTopic, Group, State, Topic, TopicStep};
 use crate::formats::{ContinuedTopic, FormatOptions};
+use crate::migration::model::topics::TopicState;
 use crate::{
-    Action, Caller, Catalog, ChangeId, Decision, EVENT_VERSION_FIRST, Holder, Index, Machine, Offset, Stage, Stop,
-    World, refused,
+    Action, Caller, Catalog, ChangeId, Decision, EVENT_VERSION_FIRST, Holder, Index, Machine, Offset, Setting, Stage,
+    Stop, World, refused,
 };
 
 impl Catalog {
@@ -29,12 +30,47 @@ impl Catalog {
     pub fn hidden_streams(&self) -> impl Iterator<Item = (&str, &str)> {
         let topics = self.topics.keys().filter(|name| self.continued_topic(name).is_none());
         topics.filter_map(|name| {
+            if let Some(continued) = self.continued_topics.topics.get(name) {
+                return Some((name.as_str(), continued.stream.as_str()));
+            }
             let stream = split_version(name).map_or(name.as_str(), |(stream, _)| stream);
             let mut streams = [name.as_str(), stream]
                 .into_iter()
                 .filter(|it| *it != crate::AUDIT_STREAM);
             Some((name.as_str(), streams.find(|it| self.has_stream(it))?))
         })
+    }
+
+    /// Returns the reason why another cluster's topic cannot be copied, if a stream continues a different topic of its name.
+    pub(crate) fn continuation_conflict(&self, name: &str, theirs: &TopicState) -> Option<String> {
+        let ContinuedTopic {
+            stream,
+            incarnation,
+            end,
+        } = self.continued_topics.topics.get(name)?;
+        // Topics of different clusters can have the same id.
+        let is_same = theirs.origin.id == *incarnation && matches!(theirs.partitions[..], [only] if only.end == *end);
+        (!is_same).then(|| {
+            format!(
+                "stream {stream} continues a topic {name} that differs from the source's: start the migration with \
+                 --exclude-topic {name}"
+            )
+        })
+    }
+
+    /// Returns whether the name belongs to a stream whose events Kafka clients also receive under a continued topic's name.
+    /// It is not listed by default, because a pattern subscription would receive each event twice.
+    #[must_use]
+    pub fn is_unlisted_stream(&self, name: &str) -> bool {
+        self.topic_continued_by(name).is_some_and(|(topic, _)| topic != name)
+            && self.setting(Setting::TopicListVersions) != Some(1)
+    }
+
+    /// Returns whether this cluster has a topic `name` that is not a copy of the given incarnation.
+    #[must_use]
+    pub fn has_unrelated_topic(&self, name: &str, incarnation: Index) -> bool {
+        let copy = self.topic_copies.topics.get(name);
+        self.topics.contains_key(name) && copy.is_none_or(|copy| copy.origin.id != incarnation)
     }
 
     /// Returns the upcoming change that will continue a topic.
@@ -209,6 +245,8 @@ impl Machine {
             .continued_topics
             .topics
             .insert(name.to_owned(), continued);
+        // A later copy would append at the offsets of the stream's events.
+        self.mark_topic_modified(name);
         let consumers = self.consumers().clone();
         self.consumers.remove_all(&partition);
         for (group_name, consumer) in consumers.in_stream(&partition) {

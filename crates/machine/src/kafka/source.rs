@@ -154,6 +154,7 @@ impl Catalog {
             .chain([read.unwrap_or(Action::to_follow(name))]);
         let may_describe = self.allows(caller, &Action::to_describe(AclResource::Topic, name));
         may_describe
+            && !self.is_unlisted_stream(name)
             && (actions.any(|action| self.allows(caller, &action)) || self.cluster.access.sees_explicitly(caller, name))
     }
 

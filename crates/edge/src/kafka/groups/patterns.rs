@@ -36,7 +36,8 @@ impl Cached {
         if self.catalog.as_ptr() != Arc::as_ptr(catalog) {
             self.catalog = Arc::downgrade(catalog);
             // The catalog changes far more often than its topics.
-            let names = catalog.topic_names();
+            let mut names = catalog.topic_names();
+            names.retain(|name| !catalog.is_unlisted_stream(name));
             if names != *self.names {
                 self.names = Arc::new(names);
                 self.clear();

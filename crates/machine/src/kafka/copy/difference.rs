@@ -67,6 +67,10 @@ impl Catalog {
             }
         }
         for (name, theirs) in &topics {
+            if let Some(conflict) = self.continuation_conflict(name, theirs) {
+                difference.report(conflict);
+                continue;
+            }
             match (own.topics.get(name), self.maintained_copy(name)) {
                 (Some(_), None) => difference.report(topic_exists(name)),
                 (Some(ours), Some(copy)) if ours.origin == theirs.origin => {
@@ -181,6 +185,10 @@ impl Catalog {
             let copy = self.topic_copies.topics.get(name);
             copy.is_some_and(|copy| !copy.is_modified && Some(copy.source_history) == page.history)
         };
+        let mut included = page.topics.iter().filter(|(name, _)| !is_excluded(name));
+        if let Some(conflict) = included.find_map(|(name, theirs)| self.continuation_conflict(name, theirs)) {
+            return Err(conflict);
+        }
         let mut shared = page.topics.keys().filter(|name| self.topics.contains_key(*name));
         let conflict = shared.find(|name| !is_excluded(name) && !is_copy(name));
         conflict.map_or(Ok(()), |name| Err(topic_exists(name)))

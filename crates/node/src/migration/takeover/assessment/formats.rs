@@ -38,6 +38,13 @@ fn difference(catalog: &Catalog, stream: &str, theirs: &SourceFormats) -> Option
             true,
         ));
     }
+    if let Some((topic, continued)) = &theirs.imported.continued
+        && catalog.has_unrelated_topic(topic, continued.incarnation)
+    {
+        let effect =
+            format!("has its own topic {topic}, which consumers would read instead of stream {stream}: delete it");
+        return Some((effect, true));
+    }
     let own = catalog.formats_of(stream);
     let ends = ranges.iter().skip(1).map(|next| next.start).chain([theirs.end]);
     let mut stored = ranges.iter().zip(ends).filter(|(range, end)| range.start < *end);
