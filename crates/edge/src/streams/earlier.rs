@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use client::wire::{RecordBytes, RecordPage};
 use machine::{Catalog, Cluster, EVENT_VERSION_FIRST, Event, EventPage, Offset, ReadError, StreamStatus, TimeMs};
 
 use super::partition::{PartitionError, PartitionReader};
-use crate::limits::PAGE_RECORDS_MAX;
+use crate::limits::{EVENT_PAGE_BYTES, PAGE_RECORDS_MAX};
 use crate::service::Api;
 
 /// Returns the status of every stream. A stream that continues a topic starts with that topic's records.
@@ -89,4 +90,38 @@ pub(super) async fn events(
             ..own(from).await?
         },
     ))
+}
+
+/// Converts the stream's own events in a page, which start at `first`, to the version that the continued topic serves.
+/// Unless the page is read backward, it ends before an event that cannot be converted.
+pub(super) async fn downcast_page(
+    api: &Api,
+    stream: &str,
+    first: Offset,
+    page: &mut RecordPage,
+    is_backward: bool,
+) -> Result<(), ReadError> {
+    let mut position = page.records.partition_point(|record| record.offset < first.0);
+    while let Some(from) = page.records.get(position).map(|record| Offset(record.offset)) {
+        let reading = api
+            .cluster
+            .events(stream.to_owned(), from, EVENT_PAGE_BYTES, Some(EVENT_VERSION_FIRST));
+        let events = match reading.await {
+            Ok(read) if !read.events.is_empty() => read.events,
+            Ok(_) => return Err(ReadError::Unavailable(format!("{stream} was purged during the read"))),
+            Err(error) if position == 0 || is_backward => return Err(error),
+            Err(_) => {
+                page.records.truncate(position);
+                page.next = from.0;
+                break;
+            }
+        };
+        for (record, event) in page.records[position..].iter_mut().zip(events) {
+            record.value = Some(RecordBytes::new(&event.value));
+            // An event's only header is its version, which version 1 omits.
+            record.headers.clear();
+            position += 1;
+        }
+    }
+    Ok(())
 }

@@ -30,6 +30,7 @@ problems!(
         Code::UnknownStream,
         Code::EventsTrimmed,
         Code::OffsetPastEnd,
+        Code::EventVersionUnserved,
         Code::TooLarge,
         Code::ReadUnconfirmed,
         Code::Unavailable,
@@ -43,6 +44,7 @@ problems!(
 /// ones. A page has at most 1,000 records, and at most 1 MiB of keys, values and headers unless it has only one record.
 /// Compressed batches are decompressed. A `from` that has been trimmed is an error, except with `last=true`. Only the
 /// records of committed transactions are returned, and the partition ends before the first open transaction.
+/// If a stream continues the topic, its events follow in version 1, and the permission to follow it is required too.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/records", tag = "streams", operation_id = "read_topic_records",
     params(("partition" = u32, Path, description = "The partition number, starting at 0.", example = 0), RecordsParameters),
@@ -60,6 +62,9 @@ pub(crate) async fn of_topic(
     if let Some(continued) = catalog.continued_topic(&topic) {
         let permission = machine::Action::to_follow(&continued.stream);
         api.require(&catalog, &crate::principal::principal_of(&headers), &permission)?;
+        if partition == 0 {
+            return read(&api, &continued.stream, Some(continued.end), &parameters, limit).await;
+        }
     }
     let Some(found) = catalog.topics.get(&topic) else {
         let detail = format!("there is no plain topic {topic:?}: `GET /v1/topics` lists the topics");
@@ -70,7 +75,7 @@ pub(crate) async fn of_topic(
         let detail = format!("topic {topic} has no partition {partition}: specify a partition from 0 to {last}");
         return Err(ApiError::new(Code::UnknownStream, detail));
     };
-    read(&api, &stream, &parameters, limit).await
+    read(&api, &stream, None, &parameters, limit).await
 }
 
 /// Read a page of a stream's events
@@ -91,7 +96,7 @@ pub(crate) async fn of_stream(
     api.read_barrier(consistency(parameters.consistency)).await?;
     // This read fails for an unknown stream, and for a topic's partition, which requires the topic's permission.
     api.cluster.events(stream.clone(), Offset(u64::MAX), 1, None).await?;
-    read(&api, &stream, &parameters, limit).await
+    read(&api, &stream, None, &parameters, limit).await
 }
 
 /// Checks the parameters, and returns the maximum number of records in the page.
@@ -108,7 +113,14 @@ fn validate(parameters: &RecordsParameters) -> Result<usize, ApiError> {
     }
 }
 
-async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: usize) -> Result<Response, ApiError> {
+/// Reads a page. The events from `downcast_from` on are converted to version 1.
+async fn read(
+    api: &Api,
+    stream: &str,
+    downcast_from: Option<Offset>,
+    parameters: &RecordsParameters,
+    limit: usize,
+) -> Result<Response, ApiError> {
     let Some(topics) = api.topics.as_deref() else {
         return Err(ApiError::new(Code::Unavailable, "this server cannot read records"));
     };
@@ -128,7 +140,11 @@ async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: us
             Ok(page) => {
                 // A single record can be as large as a decompressed batch.
                 let bytes = page.bytes();
-                let serialize = move || Json(render(page, &extent)).into_response();
+                let mut page = render(page, &extent);
+                if let Some(first) = downcast_from {
+                    super::earlier::downcast_page(api, stream, first, &mut page, parameters.last).await?;
+                }
+                let serialize = move || Json(page).into_response();
                 return Ok(api.workers.run_if_large(bytes, serialize).await);
             }
             // The partition was trimmed during the read. Its start only moves forward.

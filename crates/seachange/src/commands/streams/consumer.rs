@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use client::wire::{CommitRequest, ConsumerRecord};
+use client::wire::{CommitRequest, ConsumerRecord, RecordsParameters};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
@@ -217,10 +217,20 @@ async fn reset(arguments: ResetArguments, environment: Environment) -> anyhow::R
                 let what = format!("there is no stream {:?}", named.stream);
                 return Err(CliError::failed(what, "seachange app show APP lists streams.").into());
             };
-            if target == Target::Start {
-                stream.start
-            } else {
+            if target == Target::End {
                 stream.end
+            } else if admin
+                .stream_formats(&stream.name)
+                .await
+                .is_ok_and(|it| it.continues.is_some())
+            {
+                // The list of streams omits the records of a continued topic.
+                admin
+                    .stream_records(&stream.name, &RecordsParameters::default())
+                    .await?
+                    .start
+            } else {
+                stream.start
             }
         }
     };
