@@ -1,7 +1,7 @@
 //! The checks of a plan that need the records of streams and topics, or the caller's permissions.
 
 use client::wire::{PlanCheck, Verdict};
-use machine::{Caller, Catalog, Decision, Feature, Manifest, Safeguards, change};
+use machine::{Caller, Catalog, Decision, Feature, Manifest, Safeguards, Version, change};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -14,6 +14,52 @@ pub(super) fn check_names(catalog: &Catalog, manifest: &Manifest, safeguards: &S
         }
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+/// Rejects a correction that a migration would undo, or whose offset has no event and would select the last range.
+pub(super) fn check_replacements(api: &Api, safeguards: &Safeguards) -> Result<(), ApiError> {
+    replacement_obstacle(api, safeguards).map_or(Ok(()), |reason| {
+        Err(codes::from_rejection("plan_contradicts_itself", &reason))
+    })
+}
+
+fn replacement_obstacle(api: &Api, safeguards: &Safeguards) -> Option<String> {
+    safeguards.formats.replacements.iter().find_map(|replacement| {
+        let (stream, catalog) = (&replacement.stream, api.cluster.catalog());
+        if let Some((id, ..)) = catalog.migrations().find(|(.., it)| it.plan.streams.contains(stream)) {
+            return Some(format!(
+                "migration {id} copies the downcasts of {stream} from another cluster: correct them there, or after the cutover"
+            ));
+        }
+        let offset = replacement.offset?;
+        let end = api.cluster.streams().get(stream)?.end;
+        (offset >= end).then(|| {
+            format!(
+                "stream {stream} has no event at offset {offset}, because it ends at {end}: `seachange stream formats \
+                 {stream}` lists its ranges"
+            )
+        })
+    })
+}
+
+/// Returns a warning for each protected reader that could not read the events of the version that a revert restores.
+pub(super) fn revert_warnings(catalog: &Catalog, application: &str, restored: Version) -> Vec<String> {
+    let version = catalog
+        .applications
+        .get(application)
+        .and_then(|it| it.versions.get(&restored));
+    let mut warnings = Vec::new();
+    for stream in version.into_iter().flat_map(|it| &it.manifest.streams) {
+        let readers = catalog.versioned_readers(stream);
+        warnings.extend(readers.filter(|it| !catalog.release_serves(restored, stream, it.version)).map(|reader| {
+            format!(
+                "reader {:?} stops at the next event of {stream}, because version {restored} has no downcast to event version \
+                 {}: deploy a version that has one",
+                reader.name, reader.version
+            )
+        }));
+    }
+    warnings
 }
 
 /// Describes what the switch does to stored events, to continued topics and to their readers.
@@ -38,6 +84,7 @@ pub(super) fn preview(
                 .to_owned(),
         );
     }
+    replacement_obstacle(api, safeguards).into_iter().for_each(&mut refuse);
     let state = api.topics.as_ref().map(|topics| topics.state().1).unwrap_or_default();
     if let Err(Decision::Refused { reason, .. }) = state.check_continuations(&catalog, options, &extent) {
         refuse(reason);

@@ -452,7 +452,7 @@ fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: 
             .map(|it| format!("{} (version {})", it.name, it.version))
             .collect();
         let who = match (served.as_slice(), pinned.as_slice()) {
-            ([], []) => "no consumer is pinned to an earlier version".to_owned(),
+            ([], []) => "no protected reader needs an earlier version".to_owned(),
             // The `events` or `breaking` check already reports this case.
             ([], _) => continue,
             (served, _) => format!("downcasts continue to serve {}", served.join(", ")),

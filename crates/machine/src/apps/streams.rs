@@ -90,6 +90,15 @@ pub fn check_topic_names(catalog: &Catalog, manifest: &Manifest, safeguards: &Sa
     Ok(())
 }
 
+/// Returns whether a version in the catalog has emitted to `stream` in `event_version`.
+fn has_emitted(catalog: &Catalog, manifest: &Manifest, stream: &str, event_version: u16) -> bool {
+    let application = catalog.applications.get(&manifest.application).into_iter();
+    let mut contracts = application
+        .flat_map(|it| it.activated_versions())
+        .filter_map(|it| catalog.contract_of(it));
+    contracts.any(|contract| contract.events.version_of(stream) == event_version)
+}
+
 /// Describes what the switch does to stored events and to topics. `end_of` returns the end offset of a stream.
 #[must_use]
 pub fn stream_warnings(
@@ -111,8 +120,7 @@ pub fn stream_warnings(
                 let ((from, to), start) = (versions, range.start);
                 let effect = match range.chains.get(versions) {
                     Some(stored) if stored.casts == chain.casts => return None,
-                    // Such a range usually has no events of a new version.
-                    None if range.event_version.is_none() => return None,
+                    None if range.event_version.is_none() && !has_emitted(catalog, manifest, stream, *from) => return None,
                     None => format!("have no downcast to version {to}, and permanently receive that of this manifest"),
                     Some(_) if is_replaced => format!("permanently change their downcast to version {to}"),
                     Some(_) if !catalog.has(Feature::StreamFormats) => format!(
@@ -129,7 +137,7 @@ pub fn stream_warnings(
     for (stream, topic) in &safeguards.formats.continued {
         warnings.push(format!(
             "stream {stream} permanently continues topic {topic}, even after a revert: producers of the topic are rejected, \
-             and its consumers receive event version 1"
+             its consumers receive event version 1, and the retention of streams can also delete its records"
         ));
     }
     warnings

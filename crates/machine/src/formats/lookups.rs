@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use super::model::{Chain, Chains, ContinuedTopic, FormatRange};
 use crate::apps::contract::events::application_of;
 use crate::command::tables::Tables;
-use crate::{ApplicationVersion, Catalog, Contract, DowncastChain, EVENT_VERSION_FIRST, Feature, Offset, TRANSFORM};
+use crate::{
+    ApplicationVersion, Catalog, Contract, DowncastChain, EVENT_VERSION_FIRST, Feature, Offset, TRANSFORM, Version,
+};
 
 impl Catalog {
     /// Returns the formats of a stream. Below level 5, one range stands for the downcasts that currently serve it.
@@ -94,15 +96,34 @@ impl Catalog {
         if let Some(casts) = contract.events.downcasts_of(stream, emitted, version) {
             return Some(DowncastChain::new(self.transform_of(contract)?, casts));
         }
-        let is_upcoming = self
-            .upcoming_changes(&manifest.application)
-            .any(|(.., it)| it.to == manifest.version);
-        let chains = if is_upcoming {
-            &self.stream_formats.get(stream)?.last()?.chains
-        } else {
-            self.inherited_chains.get(stream)?.get(&manifest.version)?
-        };
+        let chains = self.chains_inherited_by(manifest.version, stream)?;
         self.runnable(chains.get(&(emitted, version))?)
+    }
+
+    /// Returns whether the events that an upcoming or a restorable release would emit can be read in `version`.
+    #[must_use]
+    pub fn release_serves(&self, release: Version, stream: &str, version: u16) -> bool {
+        let name = application_of(stream);
+        let Some(contract) = self.contract(name, release) else {
+            return true;
+        };
+        let emitted = contract.events.version_of(stream);
+        version >= emitted
+            || contract.events.downcasts_of(stream, emitted, version).is_some()
+            || self
+                .chains_inherited_by(release, stream)
+                .is_some_and(|it| it.contains_key(&(emitted, version)))
+    }
+
+    fn chains_inherited_by(&self, release: Version, stream: &str) -> Option<&Chains> {
+        if self
+            .upcoming_changes(application_of(stream))
+            .any(|(.., it)| it.to == release)
+        {
+            Some(&self.stream_formats.get(stream)?.last()?.chains)
+        } else {
+            self.inherited_chains.get(stream)?.get(&release)
+        }
     }
 
     /// Returns the event versions that a stream has or can be converted to.

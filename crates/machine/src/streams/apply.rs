@@ -164,12 +164,7 @@ fn check_pin_during(
     let Some(other) = others else {
         return Ok(());
     };
-    let events = catalog.contract(name, other).map(|contract| &contract.events);
-    let serves = events.is_none_or(|events| {
-        let emitted = events.version_of(stream);
-        version >= emitted || events.downcasts_of(stream, emitted, version).is_some()
-    });
-    if serves {
+    if catalog.release_serves(other, stream, version) {
         Ok(())
     } else {
         let reason = format!(

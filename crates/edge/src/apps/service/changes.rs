@@ -56,6 +56,7 @@ pub(crate) async fn validate_plan(api: &Api, plan: ChangePlan) -> Result<(PlanAp
     plan.manifest.check().map_err(invalid)?;
     overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
     crate::apps::streams::check_names(&api.cluster.catalog(), &plan.manifest, &safeguards)?;
+    crate::apps::streams::check_replacements(api, &safeguards)?;
     if let Some(contract) = &safeguards.contract {
         contract.check(&plan.manifest).map_err(invalid)?;
     }

@@ -172,6 +172,16 @@ fn revert_restores_inherited_downcasts() {
 }
 
 #[test]
+fn pin_counts_inherited_downcasts_of_revert_target() {
+    let mut run = Run::with_formats();
+    run.emitting(2, events(2, &[(2, 1, "!")]), Safeguards::default());
+    let change = run.emitting(3, events(2, &[]), Safeguards::default());
+    assert_eq!(run.step(change, Step::Finalize), "done");
+    run.emitting(4, events(2, &[]), Safeguards::default());
+    assert!(matches!(run.pin("c", Some(1)), Decision::Done { .. }));
+}
+
+#[test]
 fn level_raise_freezes_serving_downcasts() {
     let mut run = Run::with_transform_at(Level(4));
     assert_eq!(
@@ -185,6 +195,28 @@ fn level_raise_freezes_serving_downcasts() {
     run.emitting(3, events(2, &[(2, 1, "#")]), Safeguards::default());
     run.outcome("put", "a three");
     assert_eq!(run.in_version_1(), "two! three#");
+}
+
+#[test]
+fn addition_to_unrecorded_events_is_a_warning() {
+    for (has_emitted, count) in [(false, 0), (true, 1)] {
+        let mut run = Run::with_transform_at(crate::Level(4));
+        run.outcome("put", "a one");
+        if has_emitted {
+            let change = run.emitting(2, events(2, &[]), Safeguards::default());
+            assert_eq!(run.step(change, Step::Revert), "done");
+        }
+        let safeguards = Safeguards {
+            contract: Some(Box::new(crate::Contract {
+                events: events(2, &[(2, 1, "!")]),
+                ..crate::Contract::default()
+            })),
+            ..Safeguards::default()
+        };
+        let manifest = Run::manifest(3, 1, &[]);
+        let warnings = crate::change::stream_warnings(run.machine.catalog(), &manifest, &safeguards, &|_| Offset(1));
+        assert_eq!(warnings.len(), count);
+    }
 }
 
 #[test]
