@@ -26,7 +26,7 @@ use crate::binary::{CommandLine, program, start_cluster};
 
 pub use self::administration::add_acl;
 pub use self::consumer_protocol::use_consumer_protocol;
-pub use self::readers::continue_topic;
+pub use self::readers::{continue_topic, cut_over_after_revert};
 pub use self::records::repeat_keyed_record;
 pub use self::transactions::use_level_3;
 

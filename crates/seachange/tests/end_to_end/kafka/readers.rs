@@ -6,6 +6,8 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::binary::{app, assert_check, assert_mentions};
+use crate::served::NodeProcess;
+use crate::wait::until;
 
 const STREAM: &str = "ledger.transfers";
 
@@ -31,7 +33,7 @@ fn open_accounts(line: &CommandLine) {
             "send",
             "ledger",
             "open",
-            &format!(r#"{{"id":"{id}","owner":"A","balance":99}}"#),
+            &format!(r#"{{"id":"{id}","owner":"A","balance":99999}}"#),
         ]);
     }
 }
@@ -153,6 +155,18 @@ async fn application_replaces_producer_of_unchanged_consumer() {
         "{events}"
     );
 
+    let records = line.ok(&["tail", topic, "--partition", "0", "--json"]);
+    assert_eq!(
+        (records.lines().count(), records.contains("[4]")),
+        (6, true),
+        "{records}"
+    );
+    line.ok(&["consumer", "reset", STREAM, "audit", "--to", "start"]);
+    assert_eq!(line.ok(&["tail", STREAM, "--consumer", "audit"]).lines().count(), 6);
+    let listed = client.call(&Metadata::default()).await.topics;
+    assert!(listed.iter().all(|it| it.name.as_deref() != Some(STREAM)));
+    assert_eq!(restored(&line, &tail).trim_end(), events);
+
     let green = start_cluster(program(), 1, &PORT, &environment::real::environment()).await;
     let (target, from) = (CommandLine::of(&green), blue.addresses()[0].clone());
     target.ok(&["app", "install", package(4, "{amount}").path().to_str().unwrap()]);
@@ -166,6 +180,87 @@ async fn application_replaces_producer_of_unchanged_consumer() {
         [r#"8 {"amount":5}"#]
     );
     assert_eq!(target.json(&["stream", "formats", STREAM])["readers"]["billing"], 1);
+    let events = target.ok(&tail);
+    target.ok(&["migrate", "revert"]);
+    assert_eq!(line.ok(&tail), events);
+}
+
+/// Runs a command on a node that was restored from a new backup.
+fn restored(line: &CommandLine, command: &[&str]) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let [backup, data] = ["backup", "data"].map(|name| directory.path().join(name).display().to_string());
+    line.ok(&["backup", "--to", &backup]);
+    line.ok(&["restore", "--from", &backup, "--data", &data]);
+    NodeProcess::start(data.as_ref(), "restored", None).run(command)
+}
+
+/// Stores an event of a reverted version at `source`, and compares it in both versions after a cutover.
+pub fn cut_over_after_revert(source: &LocalCluster, destination: &LocalCluster) {
+    let (line, target, from) = (
+        CommandLine::of(source),
+        CommandLine::of(destination),
+        &source.addresses()[0],
+    );
+    line.install("ledger-1");
+    target.install("ledger-1");
+    open_accounts(&line);
+    upgrade(&line, 2, ".amount", &[]);
+    transfer(&line, 1);
+    line.ok(&["change", "revert", "ledger"]);
+    transfer(&line, 2);
+    let read = |line: &CommandLine| ["1", "2"].map(|it| line.ok(&["tail", STREAM, "--event-version", it]));
+    let events = read(&line);
+    target.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    let correction = package(3, ".to");
+    let correct = [
+        "app",
+        "upgrade",
+        "ledger",
+        correction.path().to_str().unwrap(),
+        "--replace-downcasts",
+        STREAM,
+    ];
+    assert_mentions(&target.fails(6, &correct), &["another cluster"]);
+    target.ok(&["migrate", "switch", "--from", from]);
+    assert_eq!(read(&target), events);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn revert_dry_run_names_stranded_reader() {
+    let (_cluster, line, mut client) = start(1).await;
+    let first = package(1, ".");
+    let path = first.path().join("manifest.toml");
+    let manifest = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, manifest.split_once("[[streams.downcasts]]").unwrap().0).unwrap();
+    line.ok(&["app", "install", first.path().to_str().unwrap()]);
+    upgrade(&line, 2, ".amount", &[]);
+    let revert = ["change", "revert", "ledger", "--dry-run"];
+    line.ok(&revert);
+    client.consume("ledger.transfers.v1").await;
+    let output = line.run(&revert);
+    assert_eq!(output.code, 5, "{output:?}");
+    assert_mentions(&output.out, &["billing"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn failing_downcast_differs_in_rehearsal() {
+    let (_cluster, line, mut client) = start(3).await;
+    line.install("ledger-1");
+    open_accounts(&line);
+    client.consume("ledger.transfers.v1").await;
+    let package = package(2, r#"error("no fee")"#);
+    let path = package.path().to_str().unwrap();
+    let rehearsal = line.follow(&["app", "upgrade", "ledger", path, "--rehearse", "2", "--only-rehearse"]);
+    until(&environment::real::environment(), "the end of the rehearsal", || {
+        transfer(&line, 1);
+        line.last_change().stage == client::wire::Stage::Aborted
+    })
+    .await;
+    let output = rehearsal.ended();
+    assert_eq!(output.code, 5, "{output:?}");
+    assert_mentions(&(output.out + &output.err), &["no fee"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,6 +280,14 @@ async fn failed_read_is_reported_until_corrected() {
         client.fetch(&versioned).await.code,
         Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
     );
+    let third = package(3, ".amount");
+    let past_end = ["--replace-downcasts", "ledger.transfers@1"];
+    let mistaken = [
+        &["app", "upgrade", "ledger", third.path().to_str().unwrap()][..],
+        &past_end,
+    ]
+    .concat();
+    assert_mentions(&line.fails(6, &mistaken), &["offset 1"]);
     upgrade(&line, 3, ".amount", &["--replace-downcasts", "ledger.transfers@0"]);
     assert!(!findings(&line).contains("ledger.transfers@0"));
     assert_eq!(client.consume("ledger.transfers.v1").await, ["0 1"]);
@@ -205,4 +308,57 @@ async fn failed_read_is_reported_until_corrected() {
     assert!(!lists_versions(&mut client).await);
     line.ok(&["settings", "set", "topic-list-versions", "1"]);
     assert!(lists_versions(&mut client).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn other_cluster_cannot_take_continued_name() {
+    let ((blue, line, _), (green, other, _)) = tokio::join!(start(1), start(1));
+    let (ledger, topic) = (app("ledger-1").display().to_string(), "payments");
+    other.ok(&["topic", "create", topic, "--config", "retention.ms=-1"]);
+    backfill(&green, topic).await;
+    let (blue_address, green_address) = (&blue.addresses()[0], &green.addresses()[0]);
+    let copy = [
+        "migrate",
+        "start",
+        "--from",
+        green_address,
+        "--topics",
+        "--exclude-topic",
+        "t",
+    ];
+    line.ok(&copy);
+    line.ok(&[
+        "app",
+        "install",
+        &ledger,
+        "--continue-topic",
+        "ledger.transfers=payments",
+    ]);
+    assert_mentions(&line.error(1, "change_refused", &copy), &[topic]);
+    backfill(&green, topic).await;
+    line.ok(&["topic", "delete", topic]);
+    assert_mentions(&line.error(1, "change_refused", &copy), &[STREAM]);
+
+    other.install("ledger-1");
+    other.ok(&[
+        "migrate",
+        "start",
+        "--from",
+        blue_address,
+        "--app",
+        "ledger",
+        "--follow",
+    ]);
+    let switch = other.run(&[
+        "migrate",
+        "switch",
+        "--from",
+        blue_address,
+        "--exclude",
+        "t",
+        "--dry-run",
+    ]);
+    assert_mentions(&(switch.out + &switch.err), &["ledger.transfers:events"]);
+    backfill(&green, topic).await;
 }

@@ -445,3 +445,35 @@ async fn dry_run_names_moves_that_0_2_0_omits() {
     green.stop().await;
     blue.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
+async fn takeover_from_0_4_0_keeps_reverted_downcasts() {
+    let environment = environment::real::environment();
+    let blue = start_cluster(&V0_4_0.program(), 1, &[], &environment).await;
+    let green = start_cluster(program(), 1, &[], &environment).await;
+    crate::kafka::cut_over_after_revert(&blue, &green);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.4.0"]
+async fn copy_to_level_4_protects_compacted_keys() {
+    let environment = environment::real::environment();
+    let blue = start_cluster(program(), 1, &[], &environment).await;
+    let mut green = start_cluster(&V0_4_0.program(), 1, &[], &environment).await;
+    replace(&mut green, 0, program()).await;
+    let (source, target, from) = (CommandLine::of(&blue), CommandLine::of(&green), blue.nodes()[0].http());
+    let configs = [
+        "--config",
+        "cleanup.policy=compact,delete",
+        "--config",
+        "retention.bytes=500000",
+    ];
+    source.ok(&[&["topic", "create", "limited"][..], &configs].concat());
+    let start = ["migrate", "start", "--from", from, "--topics", "--follow"];
+    assert_mentions(&target.error(1, "change_refused", &start), &["limited"]);
+    target.ok(&[&start[..], &["--exclude-topic", "limited"]].concat());
+    let switch = ["migrate", "switch", "--from", from, "--exclude", "limited"];
+    let report = dry_run(&target, 0, &switch);
+    assert!(findings(&report, TakeoverFindingStatus::Warning).contains(&("lower_level", "", None)));
+}
