@@ -247,7 +247,7 @@ async fn revert_dry_run_names_stranded_reader() {
 #[ignore = "slow"]
 async fn failing_downcast_differs_in_rehearsal() {
     let (_cluster, line, mut client) = start(3).await;
-    line.install("ledger-1");
+    line.ok(&["app", "install", package(1, ".amount").path().to_str().unwrap()]);
     open_accounts(&line);
     client.consume("ledger.transfers.v1").await;
     let package = package(2, r#"error("no fee")"#);
