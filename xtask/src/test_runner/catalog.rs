@@ -18,6 +18,8 @@ pub struct Test {
     pub name: String,
     /// The reason in the test's `#[ignore]` attribute.
     pub ignored: Option<String>,
+    /// Whether the test has that attribute, even if the rotation includes it in the default run.
+    pub is_slow: bool,
     /// `None` for the documentation tests, which only Cargo can run.
     executable: Option<PathBuf>,
     directory: PathBuf,
@@ -29,6 +31,7 @@ impl Test {
             suite: "workspace".to_owned(),
             name: "documentation".to_owned(),
             ignored: None,
+            is_slow: false,
             executable: None,
             directory: root.to_owned(),
         }
@@ -126,6 +129,7 @@ fn tests_of(target: &Target, executable: &Path) -> anyhow::Result<Vec<Test>> {
         suite: target.suite(),
         name: name.to_owned(),
         ignored: ignored.contains(&name).then(|| reason(&reasons, name).to_owned()),
+        is_slow: ignored.contains(&name),
         executable: Some(executable.to_owned()),
         directory: directory.to_owned(),
     };

@@ -129,11 +129,7 @@ pub fn execute(root: &Path, test: &Test, worker: usize) -> anyhow::Result<Outcom
     let mut command = test.command();
     command.arg("--nocapture").env("TEST_CODE_CACHE_FILLED", "1");
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    let deadline = if test.ignored.is_some() {
-        IGNORED_DEADLINE
-    } else {
-        DEADLINE
-    };
+    let deadline = if test.is_slow { IGNORED_DEADLINE } else { DEADLINE };
     let measurement = measure::run(&mut command, Some(deadline))?;
     let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
     fs::remove_file(path)?;
