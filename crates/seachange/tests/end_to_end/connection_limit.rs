@@ -2,11 +2,10 @@
 
 use std::process::Command;
 
-use client::wire::MemberList;
 use environment::{Environment, Stream};
 use tokio::io::AsyncWriteExt;
 
-use crate::binary::{CommandLine, app, program, run, start_cluster};
+use crate::binary::{CommandLine, CommandOutput, app, program, run, start_cluster};
 use crate::wait::poll;
 
 const FILES_MAX: usize = 256;
@@ -27,15 +26,13 @@ async fn fill(environment: &Environment, address: &str) -> Vec<Box<dyn Stream>> 
     held
 }
 
-/// Waits until the leader knows that every member has all committed entries.
-async fn until_acknowledged(line: &CommandLine, environment: &Environment) {
-    let index = line.read_index();
-    poll(environment, async || {
-        let list: MemberList = serde_json::from_value(line.json(&["members", "list"])).unwrap();
-        let is_known = list.members.iter().all(|member| member.matched >= Some(index));
-        is_known.then_some(()).ok_or_else(|| format!("{list:?}"))
+/// Repeats a command while it is refused because a voter has missed the leader's probe, as one on a busy machine can.
+async fn once_voters_respond(line: &CommandLine, environment: &Environment, command: &str) -> CommandOutput {
+    poll(environment, async || match line.run(&words(command)) {
+        output if output.err.contains("(members_degrade)") => Err(format!("{output:?}")),
+        output => Ok(output),
     })
-    .await;
+    .await
 }
 
 fn words(command: &str) -> Vec<&str> {
@@ -97,14 +94,13 @@ async fn runbook_commands_work_through_a_follower() {
         "stream trim ledger.transfers --before 0",
         &format!("change show {change}"),
         &format!("change revert {change}"),
-        &format!("members drain {}", other.name()),
     ] {
         line.ok(&words(command));
     }
-    // The removal needs both remaining voters, and a leader counts only those from which it has heard recently.
-    until_acknowledged(&line, &environment).await;
-    let removal = line.run(&["members", "remove", other.name(), "--allow-degraded"]);
-    assert_eq!(removal.code, 0, "{removal:?}{}", cluster.log_ends());
+    for command in ["drain", "remove --allow-degraded"] {
+        let output = once_voters_respond(&line, &environment, &format!("members {command} {}", other.name())).await;
+        assert_eq!(output.code, 0, "{output:?}{}", cluster.log_ends());
+    }
     // These have nothing to act on. A refusal shows that the cluster has handled them.
     for command in [
         "entry skip 1 --reason none",
