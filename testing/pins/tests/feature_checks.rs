@@ -30,13 +30,10 @@ fn invert_half(parity: usize) {
     records.sort_by_key(|record| record.steps.len());
     let reached_by = |record: &Record| inversion::with(None, || record.replay(|_| {}).unwrap()).1;
     let reached: Vec<_> = records.iter().map(reached_by).collect();
-    checks.retain(|site, _| {
-        let mut reaching = records.iter().zip(&reached).filter(|(_, sites)| sites.contains(site));
-        reaching.all(|(record, _)| inversion::with(Some(site), || record.replay(|_| {})).0.is_ok())
-    });
-    let by_records = total - checks.len();
     let tests = tests_by_site();
     checks.retain(|site, name| {
+        let reaching = records.iter().zip(&reached).filter(|(_, sites)| sites.contains(site));
+        let mut replays = reaching.map(|(record, _)| inversion::with(Some(site), || record.replay(|_| {})).0.is_ok());
         let passes = |test: &String| {
             unit_tests(&["--exact", test])
                 .env(INVERT, site)
@@ -44,16 +41,19 @@ fn invert_half(parity: usize) {
                 .unwrap()
                 .success()
         };
-        let failed = tests.get(site).into_iter().flatten().find(|test| !passes(test));
-        failed
-            .inspect(|test| println!("{name} is detected by {test}"))
-            .is_none()
+        let mut runs = tests.get(site).into_iter().flatten().map(passes);
+        // Many checks are detected by only one of the two kinds, and exhausting the other kind first takes minutes.
+        let survives = loop {
+            match (replays.next(), runs.next()) {
+                (None, None) => break true,
+                (Some(false), _) | (_, Some(false)) => break false,
+                _ => {}
+            }
+        };
+        println!("{name} {}", if survives { "survives" } else { "is detected" });
+        survives
     });
-    println!(
-        "{total} checks: {by_records} detected by records, {} by unit tests, {} by neither",
-        total - by_records - checks.len(),
-        checks.len()
-    );
+    println!("{} of {total} checks survive", checks.len());
     let listed = super::read("equivalent.txt");
     let listed = listed
         .lines()
@@ -103,7 +103,9 @@ fn find_checks_in(file: &str, code: &str, checks: &mut BTreeMap<Site, String>) {
 /// Runs the other unit tests, and returns those that reach each check.
 fn tests_by_site() -> BTreeMap<Site, Vec<String>> {
     let path = std::env::temp_dir().join(format!("seachange-checks-{}", std::process::id()));
-    let status = unit_tests(&["--skip", "pins::"]).env(REPORT, &path).status().unwrap();
+    // The property tests take minutes, and would detect an inversion only by chance.
+    let skipped = ["pins::", "::property::", "::parts::each_"].map(|filter| ["--skip", filter]);
+    let status = unit_tests(skipped.as_flattened()).env(REPORT, &path).status().unwrap();
     assert!(status.success(), "the unit tests fail without an inversion");
     let mut tests: BTreeMap<Site, Vec<String>> = BTreeMap::new();
     for line in fs::read_to_string(&path).unwrap().lines() {
