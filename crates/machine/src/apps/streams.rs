@@ -137,7 +137,7 @@ pub fn stream_warnings(
     for (stream, topic) in &safeguards.formats.continued {
         warnings.push(format!(
             "stream {stream} permanently continues topic {topic}, even after a revert: producers of the topic are rejected, \
-             its consumers receive event version 1, and the retention of streams can also delete its records"
+             its consumers receive event version 1, and the retention of streams deletes no event while the topic has records"
         ));
     }
     warnings

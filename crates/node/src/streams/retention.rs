@@ -68,7 +68,9 @@ impl Duty for Trims {
         // leader's view may be older.
         let (_, state) = self.applied_state.kafka();
         let expired = retention.age.map(|age| self.expiry.poll(age, view)).unwrap_or_default();
-        let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
+        let of_events = spans
+            .iter()
+            .filter(|(stream, _)| !is_partition(stream) && !follows_records(view.catalog(), stream, &spans));
         let mut starts: BTreeMap<String, Offset> = of_events
             .filter_map(|(stream, extent)| {
                 let by_events = expired.get(stream).copied().filter(|start| *start > extent.start);
@@ -81,6 +83,15 @@ impl Duty for Trims {
         let what = format!("trimming streams to their retention limits: {starts:?}");
         (!starts.is_empty()).then(|| Due::new(Body::TrimStreams(TrimStreams { starts }), what))
     }
+}
+
+/// Returns whether a stream continues a topic that still has records. A trim would include them, but only the topic's own
+/// retention may delete them.
+fn follows_records(catalog: &Catalog, stream: &str, spans: &BTreeMap<String, StreamSpan>) -> bool {
+    let earlier = catalog
+        .earlier_records(stream)
+        .and_then(|(partition, _)| spans.get(&partition));
+    earlier.is_some_and(|span| span.start < span.end)
 }
 
 /// Returns the new start offsets of the partitions in which retention deletes records, by stream. `state` must have been read
@@ -253,6 +264,27 @@ mod tests {
             assert_eq!(new_start(None, Some(25), &extent(0, 5), now), start, "{now}");
         }
         assert_eq!(new_start(None, Some(u64::MAX), &extent(0, 5), 1000), None);
+    }
+
+    #[test]
+    fn continued_records_suspend_stream_retention() {
+        let (mut catalog, name) = (Catalog::default(), "payments".to_owned());
+        let topic = Topic {
+            name: name.clone(),
+            partitions: 1,
+            ..Topic::default()
+        };
+        let spans = |start| BTreeMap::from([(topic.stream(0), extent(start, 5))]);
+        catalog.topics.insert(name.clone(), topic.clone());
+        let continued = machine::formats::ContinuedTopic {
+            stream: "ledger.transfers".to_owned(),
+            incarnation: catalog.topic_incarnation(&name),
+            end: Offset(50),
+        };
+        catalog.continued_topics.topics.insert(name, continued);
+        assert!(follows_records(&catalog, "ledger.transfers", &spans(49)));
+        assert!(!follows_records(&catalog, "ledger.transfers", &spans(50)));
+        assert!(!follows_records(&catalog, "ledger.other", &spans(0)));
     }
 
     #[test]
