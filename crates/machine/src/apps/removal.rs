@@ -181,6 +181,7 @@ impl Machine {
         catalog.feeds.remove(name);
         catalog.key_pauses.remove(name);
         catalog.incarnations.remove(name);
+        catalog.former_commands.remove(name);
         catalog.stream_formats.retain(|stream, _| !ours(stream));
         catalog.inherited_chains.retain(|stream, _| !ours(stream));
         // Include the purge in the digest that the nodes compare.

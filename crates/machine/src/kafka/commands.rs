@@ -1,7 +1,6 @@
 //! Kafka records that are run as commands. Each command appends one reply to `APP.commands.out`, at the offset that is
 //! returned to the producer.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
@@ -12,17 +11,11 @@ use crate::command::fuel_budget::Proposer;
 use crate::command::run::required_upcasts;
 use crate::command::tables::Tables;
 use crate::tables::model::json::quoted;
-use crate::{
-    ArchivedVersion, Caller, Contract, EVENT_VERSION_FIRST, Failure, Feature, Machine, Manifest, Offset, Outcome,
-    Reply, RequestView, StateError, Stop, World,
-};
+use crate::{Caller, EVENT_VERSION_FIRST, Failure, Feature, Machine, Offset, Outcome, Reply, RequestView, Stop, World};
 
 const KEY_HEADER: &str = "seachange-idempotency-key";
 /// The limit of the HTTP header. Changing it requires a new level.
 const KEY_BYTES_MAX: usize = 255;
-
-/// A command's name and payload version.
-type Signature<'r> = (&'r str, u16);
 
 impl Record {
     fn header(&self, name: &str) -> Option<&[u8]> {
@@ -87,18 +80,6 @@ impl Record {
 
 fn invalid(reason: &str) -> KafkaError {
     Code::INVALID_RECORD.with_reason(format!("{reason}; no record of the batch was applied"))
-}
-
-/// Returns whether a version accepts a command from clients, directly or through upcasts.
-fn accepts(manifest: &Manifest, contract: Option<&Contract>, (command, version): Signature<'_>) -> bool {
-    match contract {
-        Some(contract) => {
-            !contract.internal.contains(command) && contract.upcasts_of(manifest, command, version).is_some()
-        }
-        None => manifest
-            .command(command)
-            .is_some_and(|spec| spec.versions.contains(&version)),
-    }
 }
 
 impl ApplyContext<'_, '_> {
@@ -233,34 +214,12 @@ impl ApplyContext<'_, '_> {
         if unaccepted.is_empty() {
             return Ok(requests);
         }
-        let unknown = self.never_accepted(
-            application,
-            unaccepted.iter().map(|(signature, _)| *signature).collect(),
-        )?;
-        match unaccepted.iter().find(|(signature, _)| unknown.contains(signature)) {
+        let known = self.machine.catalog.accepted_commands(application, &*self.world.txn)?;
+        let is_known = |(command, version): (&str, u16)| known.contains(&(command.to_owned(), version));
+        match unaccepted.iter().find(|(signature, _)| !is_known(*signature)) {
             Some((_, failure)) => Err(invalid(&failure.message()).into()),
             None => Ok(requests),
         }
-    }
-
-    /// Removes the commands that any version has accepted while it was active.
-    #[cold]
-    fn never_accepted<'r>(
-        &self,
-        application: &str,
-        mut commands: BTreeSet<Signature<'r>>,
-    ) -> Result<BTreeSet<Signature<'r>>, StateError> {
-        let catalog = &self.machine.catalog;
-        let known = catalog.applications.get(application).into_iter();
-        for version in known.flat_map(|known| known.activated_versions()) {
-            commands.retain(|command| !accepts(&version.manifest, catalog.contract_of(version), *command));
-        }
-        if !commands.is_empty() {
-            ArchivedVersion::for_each(&*self.world.txn, application, &mut |archived| {
-                commands.retain(|command| !accepts(&archived.version.manifest, archived.contract.as_ref(), *command));
-            })?;
-        }
-        Ok(commands)
     }
 
     /// Formats an outcome as the members of a JSON object. Nodes compare the result, so a failure includes its code but

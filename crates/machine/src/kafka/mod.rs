@@ -14,6 +14,7 @@ mod continuation;
 mod copy;
 mod defaults;
 mod digests;
+mod former_commands;
 mod groups;
 mod level_limits;
 pub(crate) mod model;

@@ -49,7 +49,7 @@ fn replies(run: &Run) -> Vec<serde_json::Value> {
 }
 
 /// Produces a batch, and returns each reply's code or outcome.
-fn produce(run: &mut Run, records: &[&str]) -> Result<String, Code> {
+pub(super) fn produce(run: &mut Run, records: &[&str]) -> Result<String, Code> {
     let before = replies(run).len();
     let result = run.operate(commands(records, None));
     let added = replies(run).split_off(before);
@@ -96,7 +96,7 @@ fn installed(level: Level) -> Run {
     run
 }
 
-fn reverted(level: Level) -> Run {
+pub(super) fn reverted(level: Level) -> Run {
     let mut run = installed(level);
     let change = plan_extended(&mut run, 2);
     switch(&mut run, change);
@@ -105,8 +105,8 @@ fn reverted(level: Level) -> Run {
     run
 }
 
-const MIXED: [&str; 4] = ["put=a 1", "put@2=a 2", "shout=a 3", "put=b 4"];
-const MIXED_REPLIES: &str = "applied unknown_command_version unknown_command applied";
+pub(super) const MIXED: [&str; 4] = ["put=a 1", "put@2=a 2", "shout=a 3", "put=b 4"];
+pub(super) const MIXED_REPLIES: &str = "applied unknown_command_version unknown_command applied";
 
 #[test]
 fn reverted_command_fails_alone() {

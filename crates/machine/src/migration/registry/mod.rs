@@ -287,6 +287,7 @@ fields!(Catalog {
     erasure: [Settings],
     stream_formats: [Streams],
     inherited_chains: [Applications],
+    former_commands: [Applications],
     read_versions: [Consumers],
     continued_topics: [Streams, Topics],
 });

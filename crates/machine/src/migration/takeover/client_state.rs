@@ -35,6 +35,8 @@ const UNCHANGED_SESSIONS: &[u8] = &[SESSION];
 const OWNERS: u8 = 0;
 /// The key of the row with the source's purges. It sorts after the sessions, and a target below level 5 ignores it.
 const PURGES: &[u8] = &[SESSION, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
+/// The key prefix of the commands that an application has accepted. Its name follows. A target below level 5 ignores the row.
+const COMMANDS: &[u8] = &[SESSION, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2];
 /// The size of a pre-copy's cursor, whose keys become the bounds of scans.
 const CURSOR_BYTES_MAX: usize = 8 << 10;
 /// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
@@ -175,6 +177,23 @@ impl Machine {
         has_all && (purges.is_empty() || after >= PURGES || page.add(PURGES.to_vec(), || purges.to_bytes()))
     }
 
+    /// Adds the accepted commands of the applications after the key `after` to a page. Returns false if the page is full.
+    fn export_commands(&self, after: &[u8], state: &dyn StateRead, page: &mut Page) -> Result<bool, StateError> {
+        if !self.catalog.has(Feature::CommandRecords) {
+            return Ok(true);
+        }
+        for name in self.catalog.applications.keys() {
+            let key = [COMMANDS, name.as_bytes()].concat();
+            if key.as_slice() > after {
+                let commands = self.catalog.accepted_commands(name, state)?;
+                if !page.add(key, || commands.to_bytes()) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Adds the consumers after the key `after` to a page. Returns false if the page is full.
     fn export_consumers(&self, after: &[u8], page: &mut Page) -> bool {
         // The offsets in plain topics are part of the Kafka state.
@@ -207,7 +226,9 @@ impl Machine {
         if let Some(offset) = index_offset::row(&self.catalog, after) {
             page.add(OFFSET_KEY.to_vec(), || offset);
         }
-        if *kind <= SESSION && !self.export_sessions(copied, after, &mut page) {
+        if *kind <= SESSION
+            && !(self.export_sessions(copied, after, &mut page) && self.export_commands(after, state, &mut page)?)
+        {
             return Ok((page.rows, true));
         }
         if *kind <= CONSUMER && !self.export_consumers(after, &mut page) {
@@ -343,6 +364,7 @@ impl Machine {
                     self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
                 }
                 _ if row.key == UNCHANGED_SESSIONS => self.adopt_session_copies(unchanged_sessions(row), world)?,
+                _ if row.key.starts_with(COMMANDS) => self.adopt_commands(&row.key[COMMANDS.len()..], &row.value),
                 Some((&SESSION, rest)) if rest.len() > size_of::<SessionId>() => self.adopt_ownership(row),
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
@@ -407,6 +429,14 @@ impl Machine {
     fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
+        }
+    }
+
+    fn adopt_commands(&mut self, application: &[u8], value: &[u8]) {
+        if self.catalog.has(Feature::CommandRecords)
+            && let (Ok(application), Ok(commands)) = (std::str::from_utf8(application), Codec::from_bytes(value))
+        {
+            self.adopt_former_commands(application, &commands);
         }
     }
 

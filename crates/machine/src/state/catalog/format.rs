@@ -139,6 +139,7 @@ const PARTS: &[Part] = &[
     field!(read_versions),
     field!(continued_topics),
     field!(inherited_chains),
+    field!(former_commands),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

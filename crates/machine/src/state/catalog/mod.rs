@@ -149,6 +149,8 @@ pub struct Catalog {
     /// The event version that the topic name of a Kafka group's latest commit selects, by stream and group.
     pub read_versions: Section<BTreeMap<String, BTreeMap<String, u16>>>,
     pub continued_topics: Section<crate::formats::model::ContinuedTopics>,
+    /// The commands and payload versions that only the source of a takeover has accepted, by application.
+    pub former_commands: Section<BTreeMap<String, BTreeSet<(String, u16)>>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

@@ -120,7 +120,8 @@ impl Cutover {
         }
     }
 
-    /// Completes the takeover with one page and one activation. Returns the number of rows in that page.
+    /// Completes the takeover with one page and one activation. Returns the number of rows in that page, except the one that
+    /// lists the application's commands.
     fn open(&mut self) -> usize {
         let (fence, after) = (self.source.run.machine.applied(), Bytes::new());
         self.catch_up();
@@ -133,7 +134,7 @@ impl Cutover {
                 .unwrap()
                 .rest_request(&after),
         );
-        let count = rows.len();
+        let count = rows.len() - 1;
         self.step(TakeoverStep::Carry {
             time: self.source.run.machine.time(),
             predecessors: BTreeSet::new(),

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod calls;
+mod commands;
 mod lineage;
 
 use super::*;
