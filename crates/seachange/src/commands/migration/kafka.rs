@@ -70,7 +70,17 @@ pub(super) async fn start(
     request.rename = flags.renamed_topics.iter().cloned().collect();
     (request.records_per_second, request.within_ms) = (arguments.rows_per_second, arguments.time_limit_ms());
     if flags.dry_run {
-        let report = admin.dry_run_kafka_migration(&request).await?;
+        let mut report = admin.dry_run_kafka_migration(&request).await?;
+        // The dry run is still useful if the members' metrics are unavailable.
+        if let Some(needed) = report.source_bytes.filter(|bytes| *bytes > 0)
+            && let Ok(health) = admin.health_with_metrics(1).await
+        {
+            let free = health
+                .metrics
+                .iter()
+                .filter_map(|it| Some((it.name.as_str(), it.disk_free_bytes?)));
+            report.warnings.extend(space_warnings(needed as f64, free));
+        }
         return print_dry_run(&report, cluster);
     }
     let id = admin.plan_kafka_migration(&request).await?.change;
@@ -166,6 +176,20 @@ pub(super) async fn finalize(
     show::print(&show::fetch(admin, status.id).await?, cluster)
 }
 
+/// Returns a warning for each node whose free bytes are fewer than those that the source stores.
+fn space_warnings<'a>(
+    needed: f64,
+    free: impl Iterator<Item = (&'a str, f64)>,
+) -> impl Iterator<Item = (String, String)> {
+    free.filter(move |(_, free)| *free < needed).map(move |(node, free)| {
+        let [free, needed] = [free, needed].map(client::health::format::bytes);
+        let what = format!(
+            "the node has {free} free, and the source stores {needed}: enlarge its disk, or use tiered storage"
+        );
+        (format!("disk:{node}"), what)
+    })
+}
+
 fn findings(report: &KafkaMigrationReport) -> Vec<String> {
     let kinds = [
         ("waiting", &report.blockers),
@@ -216,4 +240,14 @@ fn print_dry_run(report: &KafkaMigrationReport, cluster: &ClusterFlags) -> anyho
         .into());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_small_disks_are_reported() {
+        let free = [("a", 99.0), ("b", 100.0)].into_iter();
+        let names = Vec::from_iter(super::space_warnings(100.0, free).map(|(name, _)| name));
+        assert_eq!(names, ["disk:a"]);
+    }
 }
