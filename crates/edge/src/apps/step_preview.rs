@@ -58,8 +58,9 @@ pub(crate) async fn revert(
     preview.warnings = catalog.untracked_split_warnings(id);
     preview.warnings.extend(loss_warning(&catalog, id));
     preview.warnings.extend(call_warning(&api, &catalog, upgrade));
-    let stopped = super::streams::revert_warnings(&catalog, &upgrade.application, Version(preview.version));
-    preview.warnings.extend(stopped);
+    preview
+        .warnings
+        .extend(super::streams::revert_warnings(&catalog, upgrade));
     if let Some(reverted) = catalog.upgrade(id) {
         preview
             .warnings

@@ -1,7 +1,7 @@
 //! The checks of a plan that need the records of streams and topics, or the caller's permissions.
 
 use client::wire::{PlanCheck, Verdict};
-use machine::{Caller, Catalog, Decision, Feature, Manifest, Safeguards, Version, change};
+use machine::{Caller, Catalog, Decision, Feature, Manifest, Safeguards, Upgrade, change};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -43,10 +43,11 @@ fn replacement_obstacle(api: &Api, safeguards: &Safeguards) -> Option<String> {
 }
 
 /// Returns a warning for each protected reader that could not read the events of the version that a revert restores.
-pub(super) fn revert_warnings(catalog: &Catalog, application: &str, restored: Version) -> Vec<String> {
+pub(super) fn revert_warnings(catalog: &Catalog, upgrade: &Upgrade) -> Vec<String> {
+    let restored = upgrade.from.unwrap_or_default();
     let version = catalog
         .applications
-        .get(application)
+        .get(&upgrade.application)
         .and_then(|it| it.versions.get(&restored));
     let mut warnings = Vec::new();
     for stream in version.into_iter().flat_map(|it| &it.manifest.streams) {

@@ -203,6 +203,10 @@ pub(crate) struct StepResponse {
     /// The element of `warnings` that reports that the cluster has not retained the change's remainders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     loss_warning: Option<String>,
+    /// The elements of `warnings` that name a reader which cannot read the events of the restored version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    reader_warnings: Vec<String>,
 }
 
 /// Approves, aborts, reverts, confirms or finalizes a change.
@@ -217,22 +221,27 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
         reason: reason.unwrap_or_default(),
     });
     // The leader builds the response, so the warnings are computed from the leader's catalog.
-    let (mut warnings, loss_warning) = if step == Step::Revert {
+    let (mut warnings, loss_warning, reader_warnings) = if step == Step::Revert {
         let catalog = api.cluster.catalog();
+        let stopped = catalog
+            .upgrade(change)
+            .map_or_default(|upgrade| crate::apps::streams::revert_warnings(&catalog, upgrade));
         let change = step_preview::reverted_migration(&catalog, change);
         (
             catalog.untracked_split_warnings(change),
             step_preview::loss_warning(&catalog, change),
+            stopped,
         )
     } else {
-        (Vec::new(), None)
+        (Vec::new(), None, Vec::new())
     };
-    warnings.extend(loss_warning.clone());
+    warnings.extend(loss_warning.iter().chain(&reader_warnings).cloned());
     let response = |index: machine::Index| StepResponse {
         change: change.0,
         index: index.0,
         warnings,
         loss_warning,
+        reader_warnings,
     };
     let caller = principal_of(&call.request.headers).caller;
     let written = api.commit(call.request, body, false, response).await.map_err(|error| {

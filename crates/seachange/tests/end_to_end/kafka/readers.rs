@@ -227,7 +227,7 @@ pub fn cut_over_after_revert(source: &LocalCluster, destination: &LocalCluster) 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn revert_dry_run_names_stranded_reader() {
+async fn revert_names_stranded_reader() {
     let (_cluster, line, mut client) = start(1).await;
     let first = package(1, ".");
     let path = first.path().join("manifest.toml");
@@ -241,6 +241,9 @@ async fn revert_dry_run_names_stranded_reader() {
     let output = line.run(&revert);
     assert_eq!(output.code, 5, "{output:?}");
     assert_mentions(&output.out, &["billing"]);
+    let output = line.run(&revert[..3]);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert_mentions(&output.err, &["billing"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

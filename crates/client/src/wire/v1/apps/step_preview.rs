@@ -35,6 +35,9 @@ pub struct RevertResponse {
     /// The element of `warnings` that reports that the cluster has not retained the change's remainders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss_warning: Option<String>,
+    /// The elements of `warnings` that name a reader which cannot read the events of the restored version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reader_warnings: Vec<String>,
 }
 
 /// The body of `POST /v1/changes/{change}/finalize/dry-run`.

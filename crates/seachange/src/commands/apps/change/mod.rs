@@ -406,7 +406,12 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
         Ok(_) | Err(_) => {}
     }
     let response = result?;
-    if let Some(warning) = &response.loss_warning.or(unretained) {
+    for warning in response
+        .loss_warning
+        .or(unretained)
+        .iter()
+        .chain(&response.reader_warnings)
+    {
         output::progress(format!("warning: {}", output::one_line(warning)));
     }
     Ok(StepTaken {
