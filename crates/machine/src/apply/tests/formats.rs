@@ -376,3 +376,40 @@ fn stream_continues_offsets_and_groups() {
     let catalog = run.machine.catalog();
     assert!(catalog.source("t").is_none() && catalog.stream_formats.is_empty() && catalog.read_versions.is_empty());
 }
+
+fn declaring(events: EventContract) -> Safeguards {
+    let contract = Some(Box::new(Contract {
+        events,
+        ..Contract::default()
+    }));
+    Safeguards {
+        contract,
+        ..Safeguards::default()
+    }
+}
+
+#[test]
+fn warning_names_the_levels_remedy() {
+    for (level, remedy) in [(Level(4), "raise the level"), (LEVEL_MAX, "--replace-downcasts")] {
+        let mut run = Run::with_transform_at(level);
+        run.emitting(2, events(2, &[(2, 1, "!")]), Safeguards::default());
+        run.outcome("put", "a two");
+        let (manifest, safeguards) = (Run::manifest(3, 1, &[]), declaring(events(2, &[(2, 1, "#")])));
+        let warnings = crate::change::stream_warnings(run.machine.catalog(), &manifest, &safeguards, &|_| Offset(1));
+        assert!(warnings.concat().contains(remedy), "{warnings:?}");
+    }
+}
+
+#[test]
+fn later_downcast_is_located_below_level_5() {
+    for (level, is_located) in [(Level(4), true), (LEVEL_MAX, false)] {
+        let plan = PlanApplication {
+            manifest: Run::manifest(2, 1, &[]),
+            code: Code::Native,
+            finalize: false,
+        };
+        let (run, safeguards) = (Run::with_transform_at(level), declaring(events(1, &[(2, 1, "!")])));
+        let pointer = crate::change::locate_failure(run.machine.catalog(), &plan, &safeguards, "contract");
+        assert_eq!(pointer.is_some(), is_located, "{pointer:?}");
+    }
+}
