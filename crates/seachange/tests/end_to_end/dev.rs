@@ -64,3 +64,13 @@ async fn new_migration_waits_for_a_restart() {
     assert_mentions(&line.ok(&["app", "show", "ledger"]), &["20270105120000_draft"]);
     assert!(!line.ok(&["app", "convert", "ledger"]).contains("shape"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_upgrade_stays_revertible() {
+    let (cluster, _environment) = cluster(1).await;
+    let (line, directory) = (CommandLine::of(&cluster), package("ledger-2", "ledger.wasm", |it| it));
+    line.install("ledger-1");
+    line.ok(&["app", "upgrade", "ledger", app("ledger-2").to_str().unwrap()]);
+    line.fails(6, &["app", "dev", directory.path().to_str().unwrap(), "--once"]);
+    line.ok(&["change", "revert", "ledger"]);
+}

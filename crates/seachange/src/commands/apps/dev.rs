@@ -1,6 +1,6 @@
 //! `seachange app dev`: rebuilds an application whenever its sources change, and deploys it to a local node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,6 +46,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Directories that contain no sources. Names that begin with a dot are ignored too.
 const IGNORED_DIRECTORIES: [&str; 3] = ["target", "node_modules", "seachange-data"];
+
+/// The file in the project that names the open change of the last build.
+const CHANGE_FILE: &str = ".seachange-dev";
 
 /// The delay before a retry when no node is reachable.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -169,7 +172,7 @@ impl Arguments {
             let highest = app.history.iter().map(|switch| switch.version).max().unwrap_or(0);
             package.manifest.version = package.manifest.version.max(highest + 1);
             if let Some(change) = app.change {
-                finish(admin, change).await?;
+                self.abort_own(admin, change).await?;
             }
         }
         let options = PlanOptions {
@@ -177,15 +180,42 @@ impl Arguments {
             ..PlanOptions::FINALIZE
         };
         let change = package.plan(admin, &options).await?;
+        // Without the file, the next build is only refused while this change is open.
+        std::fs::write(self.directory.join(CHANGE_FILE), change_id(admin, change).await?).ok();
         let watch = Watch::deployment(self.cluster.json, environment);
         let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
         watch.until(admin, change, is_done).await?;
+        std::fs::remove_file(self.directory.join(CHANGE_FILE)).ok();
         *deployed = Some(built);
         if self.cluster.json {
             return Ok(());
         }
         let version = package.manifest.version;
         output::line(format!("{name} now runs this build, as version {version}"))
+    }
+
+    /// Aborts the change of an earlier build, which would block the next one. Fails if any other change is open.
+    async fn abort_own(&self, admin: &Admin, change: u64) -> anyhow::Result<()> {
+        let record = admin.change(change).await?;
+        let is_own =
+            std::fs::read_to_string(self.directory.join(CHANGE_FILE)).ok() == Some(change_id(admin, change).await?);
+        match record.stage {
+            Stage::Finalized | Stage::Aborted | Stage::Reverted => {}
+            Stage::Preparing | Stage::Ready if is_own => {
+                admin.abort(change, Some("seachange app dev".to_owned())).await?;
+            }
+            Stage::Preparing | Stage::Ready | Stage::Switched => {
+                let what = format!(
+                    "this build was not deployed, because change {change} of {} is open, and this project did not start it",
+                    record.application
+                );
+                let remedy = format!(
+                    "Check that this is a development cluster, and end the change: `seachange change show {change}`."
+                );
+                return Err(CliError::new(Exit::Blocked, what, remedy).into());
+            }
+        }
+        Ok(())
     }
 
     /// Builds the application, unless it needs no build.
@@ -205,16 +235,9 @@ fn added_migration<'p>(deployed: &Package, built: &'p Package) -> Option<&'p Str
     names.find(|name| !is_known(name))
 }
 
-/// Aborts or finalizes an open change, which would block the next one.
-async fn finish(admin: &Admin, change: u64) -> anyhow::Result<()> {
-    let record = admin.change(change).await?;
-    let reason = Some("seachange app dev".to_owned());
-    match record.stage {
-        Stage::Preparing | Stage::Ready => admin.abort(change, reason).await?,
-        Stage::Switched => admin.finalize(change, reason).await?,
-        Stage::Finalized | Stage::Aborted | Stage::Reverted => return Ok(()),
-    };
-    Ok(())
+/// Returns a name for a change that is unique across clusters.
+async fn change_id(admin: &Admin, change: u64) -> anyhow::Result<String> {
+    Ok(format!("{} {change}\n", admin.status().await?.cluster))
 }
 
 impl Source {
@@ -232,19 +255,25 @@ impl Source {
 /// Scans a directory for source files. Files that are unmodified since `known` are not read again.
 fn sources(directory: &Path, known: &Sources) -> Sources {
     let mut found = Sources::new();
-    let mut left = vec![directory.to_owned()];
+    let (mut left, mut visited) = (vec![directory.to_owned()], BTreeSet::new());
     while let Some(directory) = left.pop() {
+        // Symbolic links can form a cycle.
+        if !std::fs::metadata(&directory).is_ok_and(|it| visited.insert((it.dev(), it.ino()))) {
+            continue;
+        }
         // A directory that cannot be read is skipped until the next scan.
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            let Ok(metadata) = entry.metadata() else { continue };
+            let Ok(metadata) = std::fs::metadata(entry.path()) else {
+                continue;
+            };
             if name.starts_with('.') || IGNORED_DIRECTORIES.contains(&&*name) {
                 continue;
             }
             if metadata.is_dir() {
                 left.push(entry.path())
-            } else {
+            } else if metadata.is_file() {
                 let path = entry.path();
                 let written = (metadata.mtime(), metadata.mtime_nsec(), metadata.size());
                 let same = known.get(&path).filter(|source| source.written == written);
@@ -259,6 +288,16 @@ fn sources(directory: &Path, known: &Sources) -> Sources {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn linked_directories_are_sources() {
+        let [project, shared] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        std::fs::write(shared.path().join("a.ts"), "x").unwrap();
+        std::os::unix::fs::symlink(shared.path(), project.path().join("lib")).unwrap();
+        std::os::unix::fs::symlink(project.path(), shared.path().join("cycle")).unwrap();
+        let found = sources(project.path(), &Sources::new());
+        assert_eq!(Vec::from_iter(found.into_keys()), [project.path().join("lib/a.ts")]);
+    }
 
     #[test]
     fn build_outputs_are_not_sources() {
