@@ -22,6 +22,8 @@ pub mod members;
 pub mod migration;
 mod outcome;
 mod ports;
+pub mod repair;
+pub mod replay;
 pub mod request_keys;
 mod security;
 mod shared_map;

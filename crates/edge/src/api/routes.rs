@@ -19,7 +19,7 @@ use utoipa::OpenApi;
 use super::openapi::{self, docs, errors};
 use crate::activity::{commands as command_activity, history};
 use crate::apps::{
-    batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, sessions,
+    batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, repair, sessions,
     step_preview, transform_package, usage,
 };
 use crate::backup::jobs as backup_jobs;
@@ -126,6 +126,9 @@ routes! {
     Serving  Operator Control  GET    "/v1/apps/{app}/remainders" => remainders::summary, To(See);
     Serving  Operator Control  POST   "/v1/apps/{app}/remainders/purge" => remainders::purge, Audited(&With(Change, "{app}"), Operation::PurgeRemainders);
     Serving  Operator Control  POST   "/v1/apps/{app}/remove" => removal::remove, Audited(&With(Change, "{app}"), Operation::RemoveApplication);
+    Serving  Operator Control  POST   "/v1/apps/{app}/repair" => repair::write, Audited(&With(Change, "{app}"), Operation::Repair);
+    Serving  Operator Control  PUT    "/v1/apps/{app}/repair/hold" => repair::hold, Audited(&With(Change, "{app}"), Operation::Repair);
+    Serving  Operator Control  DELETE "/v1/apps/{app}/repair/hold" => repair::release, Audited(&With(Change, "{app}"), Operation::Repair);
     Serving  Bulk     Control  GET    "/v1/apps/{app}/timers" => timers::list, Within(Read, "{app}", "timers");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/timers/failed" => timers::list_failed, Within(Read, "{app}", "timers");
     Serving  Operator Control  POST   "/v1/apps/{app}/timers/failed/cancel" => timers::cancel, Audited(&With(Change, "{app}"), Operation::CancelTimers);

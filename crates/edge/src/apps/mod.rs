@@ -15,6 +15,7 @@ pub(crate) mod queries;
 pub(crate) mod redact;
 pub(crate) mod rehearsal;
 pub(crate) mod removal;
+pub(crate) mod repair;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod step_preview;

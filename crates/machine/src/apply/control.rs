@@ -75,9 +75,9 @@ impl Machine {
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
             Body::ControlConversion(control) => conversion::control(self.catalog_mut(), index, time, &control),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
-            Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
-            Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
+            Body::PurgeApplication(_) | Body::PurgeTable(_) => self.on_purge(index, &body, world)?,
             Body::PurgeRemainders(purge) => self.purge_remainders(index, &purge, world)?,
+            Body::Repair(request) => self.repair(index, &request, world)?,
             Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_) => self.on_calls(index, body, world)?,
             Body::MigrateTopics(_) | Body::ImportKafka(_) => self.apply_between_clusters(index, body, world)?,
             Body::PlanTakeover(_) | Body::StepTakeover(_) => self.apply_between_clusters(index, body, world)?,
@@ -114,6 +114,14 @@ impl Machine {
         match body {
             Body::CommitConsumer(commit) => Ok(self.commit_consumer(index, commit)),
             Body::RemoveConsumer(remove) => Ok(self.remove_consumer(index, remove)),
+            other => misrouted(other),
+        }
+    }
+
+    fn on_purge(&mut self, index: Index, body: &Body, world: &mut World<'_>) -> Result<Decision, Stop> {
+        match body {
+            Body::PurgeApplication(purge) => self.purge_application(index, purge, world),
+            Body::PurgeTable(purge) => self.purge_table(index, purge, world),
             other => misrouted(other),
         }
     }

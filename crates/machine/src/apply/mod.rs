@@ -94,6 +94,7 @@ impl Machine {
             self.reconcile_journals(index, &*world.txn)?;
         }
         self.deadline = self.catalog.deadline();
+        self.watches_writes = self.observer.is_some() || !self.catalog.repair_holds.is_empty();
         self.has_incoming_migration = self.catalog.importing_applications().next().is_some();
         self.trail.clear();
         index.encode(&mut self.trail);
@@ -141,6 +142,7 @@ impl Machine {
     fn require(&self, index: Index, body: &Body, world: &mut World<'_>) -> Result<(), Stop> {
         if let Body::ConvertRows(ConvertRows { application, .. })
         | Body::FillIndex(FillIndex { application, .. })
+        | Body::Repair(crate::repair::Repair { application, .. })
         | Body::FillTable(FillTable { application, .. }) = body
         {
             self.require_code_of(application, world)?;

@@ -36,6 +36,7 @@ impl Machine {
             machine.catalog = Arc::new(catalog);
             machine.deadline = machine.catalog.deadline();
             machine.rehearsing = machine.catalog.is_rehearsing();
+            machine.watches_writes = !machine.catalog.repair_holds.is_empty();
             machine.has_incoming_migration = machine.catalog.importing_applications().next().is_some();
         }
         if let Some(comparison) = system_row(rows, COMPARISON_KEY)? {

@@ -182,6 +182,7 @@ impl Machine {
         catalog.key_pauses.remove(name);
         catalog.incarnations.remove(name);
         catalog.former_commands.remove(name);
+        catalog.repair_holds.remove(name);
         catalog.stream_formats.retain(|stream, _| !ours(stream));
         catalog.inherited_chains.retain(|stream, _| !ours(stream));
         // Include the purge in the digest that the nodes compare.

@@ -6,7 +6,7 @@ pub(crate) mod buffer;
 mod call_keys;
 mod calls;
 mod carried;
-mod checks;
+pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod expiry;
 pub(crate) mod fuel_budget;

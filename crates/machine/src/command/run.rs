@@ -296,6 +296,7 @@ impl Machine {
                     effects: &writes.effects,
                 };
                 self.rehearse(request, at, tables, &played, world);
+                self.rerun(request, &origin, tables, &played, world);
             }
             if let Outcome::Applied(_) = outcome {
                 self.commit(&mut writes, &origin, tables, world.txn)?;

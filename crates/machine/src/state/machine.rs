@@ -89,7 +89,7 @@ pub struct Machine {
     pub(crate) catalog_dirty: bool,
     /// Caches [`Catalog::deadline`], which is checked for every entry.
     pub(crate) deadline: Option<TimeMs>,
-    /// Caches [`Catalog::is_rehearsing`], which is checked for every entry.
+    /// Caches [`Catalog::is_rehearsing`], which is checked for every entry. An observer sets it too, to run commands again.
     pub(crate) rehearsing: bool,
     /// Whether the running command imports a row. It is `false` between entries.
     pub(crate) is_importing: bool,
@@ -116,6 +116,10 @@ pub struct Machine {
     pub unkeyed_commands: Option<BTreeSet<usize>>,
     /// In the fork of a what-if replay, the commands that must draw predictable numbers for that reason.
     pub forced_unkeyed: BTreeSet<usize>,
+    /// In a replay, the recorder of one application's writes.
+    pub(crate) observer: Option<Box<crate::replay::model::Observer>>,
+    /// Whether there may be an observer or a hold for a repair, which is checked for every command.
+    pub(crate) watches_writes: bool,
     /// The fuel that the current entry's commands have used.
     pub entry_fuel: super::entry_fuel::EntryFuel,
     #[cfg(any(test, feature = "record-pins"))]

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use host::{Host, Registry, transform};
 use machine::{
     Applications, Code, Contract, Decision, Event, Index, LEVEL_MAX, Machine, Output, Read, ReadError, ReadValue,
-    SkipEntry, StateError, Stop, TRANSFORM, World,
+    Rehearser, SkipEntry, StateError, Stop, TRANSFORM, World,
 };
 use store::EntryTxn;
 use store::log::{self, Log};
@@ -14,6 +14,7 @@ use store::streams::Streams;
 
 use super::candidate::Candidate;
 use super::error::Error;
+use super::rerun_hosts::RerunHosts;
 use crate::limits::{APPEND_BYTES_MAX, REPLAY_LOAD_ROWS};
 use crate::raft::{self, Committed, CommittedPayload};
 
@@ -27,6 +28,7 @@ pub(crate) struct Player {
     applications: Host,
     converter: Host,
     skips: Arc<Skips>,
+    reruns: Option<RerunHosts>,
 }
 
 /// The entries to skip, each with the index and contents of its skip decision.
@@ -74,6 +76,7 @@ impl Player {
             applications: registry.host(),
             converter: registry.host(),
             skips: Arc::default(),
+            reruns: None,
         }
     }
 
@@ -101,6 +104,21 @@ impl Player {
         let mut fork = Player::with_state(&self.registry, state)?;
         fork.skips = self.skips.clone();
         Ok(fork)
+    }
+
+    /// Lets the machine's observer run commands a second time.
+    pub fn enable_reruns(&mut self) {
+        let (applications, converter) = (self.registry.host(), self.registry.host());
+        self.reruns = Some(RerunHosts {
+            applications,
+            converter,
+        });
+    }
+
+    /// See [`Machine::corrected_rows`].
+    pub fn corrected_rows(&mut self) -> Result<Vec<machine::replay::RowChange>, String> {
+        self.prepare().map_err(|error| error.to_string())?;
+        self.machine.corrected_rows(&self.state, &mut self.converter)
     }
 
     /// Sets the entries to skip.
@@ -149,13 +167,14 @@ impl Player {
             txn: &mut txn,
             applications: &mut self.applications,
             converter: &mut self.converter,
-            rehearser: None,
+            rehearser: self.reruns.as_mut().map(|hosts| -> &mut dyn Rehearser { hosts }),
             level_max: LEVEL_MAX,
         };
         let output = match self.skips.get(&index) {
             Some((by, skip)) => self.machine.skip(index, payload, *by, skip, &mut world)?,
             None => self.machine.apply(index, payload, &mut world)?,
         };
+        self.reruns.iter_mut().for_each(Rehearser::end_entry);
         let Some(streams) = &mut self.streams else {
             return Ok((output, txn.into_events().collect()));
         };

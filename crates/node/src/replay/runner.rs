@@ -24,7 +24,7 @@ pub struct Replay {
     /// The last entry to apply.
     last: Index,
     /// Records that were read from the log but not applied yet.
-    records: VecDeque<Record>,
+    pub(super) records: VecDeque<Record>,
     /// The replay's digest before each mark that it has reached.
     marks: BTreeMap<Index, StateDigest>,
     witnesses: Witnesses,
@@ -161,7 +161,7 @@ impl Replay {
         Ok(Some(step))
     }
 
-    fn record(&mut self, index: Index) -> Result<Record, Error> {
+    pub(super) fn record(&mut self, index: Index) -> Result<Record, Error> {
         if self.records.is_empty() {
             let end = self.last.next();
             let read = self.log.read(index, end, APPEND_BYTES_MAX);

@@ -9,7 +9,10 @@ use super::Arguments;
 /// The headings of `seachange --help`, each with its commands in display order.
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Running Seachange", &["serve", "gateway", "demo", "bench"]),
-    ("Applications and upgrades", &["app", "diff", "apply", "change", "call"]),
+    (
+        "Applications and upgrades",
+        &["app", "diff", "apply", "change", "call", "log", "repair"],
+    ),
     (
         "Reading and writing data",
         &["send", "get", "scan", "query", "watch", "collection"],

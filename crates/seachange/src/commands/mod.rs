@@ -12,11 +12,13 @@ pub mod demo;
 pub mod documents;
 mod gateway;
 mod help;
+mod history;
 pub mod kafka;
 mod man_pages;
 pub mod members;
 pub mod migration;
 mod project;
+mod repair;
 pub mod security;
 pub mod serve;
 pub mod standby;
@@ -135,6 +137,14 @@ pub enum Command {
     Rebuild(rebuild::Arguments),
     /// Replay a node's log to verify its digests, inspect past state, or test another version
     Replay(replay::Arguments),
+    /// List an application's past commands, with their payloads, replies and changed rows
+    Log(history::Arguments),
+    /// Correct the rows that a bad release has left
+    #[command(
+        subcommand,
+        after_help = "Example:\n  seachange repair plan ledger --release 2 --use ./ledger-fixed --out plan.json"
+    )]
+    Repair(repair::Command),
     /// Show and trim streams
     #[command(subcommand, after_help = "Example:\n  seachange stream list")]
     Stream(stream::Command),
@@ -230,12 +240,7 @@ impl Arguments {
     /// # Errors
     /// Returns the subcommand's error; see [`crate::cli::exit`].
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        // Data directories, backups and recordings contain user data, so their files are private. Application sources
-        // keep the default permissions.
-        if !matches!(
-            self.command,
-            Command::App(_) | Command::Completions(_) | Command::ManPages(_)
-        ) {
+        if self.command.writes_user_data() {
             environment::real::write_privately();
         }
         let environment = match &self.command {
@@ -269,6 +274,8 @@ impl Arguments {
             Command::Verify(arguments) => arguments.run(environment).await,
             Command::Rebuild(arguments) => arguments.run(environment).await,
             Command::Replay(arguments) => arguments.run(environment).await,
+            Command::Log(arguments) => arguments.run(environment).await,
+            Command::Repair(command) => command.run(environment).await,
             Command::Stream(command) => command.run(environment).await,
             Command::Consumer(command) => command.run(environment).await,
             Command::App(command) => command.run(environment).await,
@@ -428,6 +435,11 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
 }
 
 impl Command {
+    /// Returns whether the command's files must be private. Application sources keep the default permissions.
+    fn writes_user_data(&self) -> bool {
+        !matches!(self, Command::App(_) | Command::Completions(_) | Command::ManPages(_))
+    }
+
     /// Returns whether the command connects to an address that `context` does not list. Such an address must not
     /// receive the context's credentials.
     fn targets_other_cluster(&self, context: &Context) -> bool {

@@ -46,6 +46,7 @@ mod project;
 mod readiness;
 mod rejoin;
 mod releases;
+mod repair;
 mod replay;
 mod reserved_key;
 mod roll;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use client::wire::{AccessRequest, LeaderZones, SettingRequest, TlsRequest};
 use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_BYTES_MAX};
 use machine::log::codec::Codec;
+use machine::repair::{Repair, RepairRange, RepairStep};
 use machine::topology::SetLeaderZones;
 use machine::{
     Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
@@ -59,6 +60,7 @@ pub(crate) enum Operation {
     RaiseLevel,
     ReleaseLevel,
     RemoveApplication,
+    Repair,
     ResumeCalls,
     ResumeHeldTimers,
     RetryCalls,
@@ -116,6 +118,7 @@ impl Operation {
                 reason: String::new(),
             }),
             // These entries are deliberately invalid, so that apply always rejects them.
+            Operation::Repair => empty_repair(application),
             Operation::CancelTimers => no_timers(application, TimerAction::Cancel),
             Operation::CancelHeldTimers => no_timers(application, TimerAction::CancelHeld),
             Operation::ResumeHeldTimers => no_timers(application, TimerAction::ResumeHeld),
@@ -156,6 +159,23 @@ impl Operation {
             }),
         })
     }
+}
+
+fn empty_repair(application: String) -> Body {
+    let (through, reason, rows) = (machine::Index(0), String::new(), Vec::new());
+    let range = RepairRange {
+        first: through,
+        last: through,
+    };
+    Body::Repair(Repair {
+        application,
+        step: RepairStep::Write {
+            through,
+            range,
+            reason,
+            rows,
+        },
+    })
 }
 
 fn longer_than(bytes_max: usize) -> String {

@@ -46,6 +46,7 @@ mod random;
 mod rehearsal;
 mod remainders;
 mod removal;
+mod repair;
 mod replication;
 mod request_keys;
 mod retained_tables;
@@ -96,7 +97,7 @@ fn cause_of(failure: &Failure) -> &Cause {
 }
 
 #[derive(Default, Clone)]
-pub(super) struct Rows {
+pub(crate) struct Rows {
     rows: BTreeMap<(TableId, Vec<u8>), Row>,
     events: Vec<(String, Event)>,
 }

@@ -155,7 +155,7 @@ impl Machine {
                 }
             }
         }
-        self.rehearsing = self.catalog.is_rehearsing();
+        self.rehearsing = self.catalog.is_rehearsing() || self.observer.is_some();
     }
 }
 

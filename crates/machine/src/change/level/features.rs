@@ -246,6 +246,8 @@ features! {
     ContinuedTopics 5 "an application's stream cannot continue a Kafka topic";
     /// A Kafka record that only a formerly active version accepted fails alone, and records can have idempotency keys.
     CommandRecords 5 "after a revert, one Kafka record of the reverted version makes its whole batch of commands fail";
+    /// One entry can write the corrected rows of an application.
+    Repairs 5 "the rows that a bad release has written can be corrected only by commands";
     /// A copy from Kafka carries offset gaps and unknown control records, and skips offsets that its source has deleted.
     SparseImports 5 "a copy from Kafka stops at offset gaps, and if the source's retention overtakes it";
     /// Size-based retention of a compacted topic counts the bytes of its batches as they were produced.

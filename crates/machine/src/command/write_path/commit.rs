@@ -101,6 +101,10 @@ impl Machine {
             !stages.has(Stage::Indexes) || updates.as_ref().is_none_or(|updates| !updates.has_unindexed_rows),
             "writes are finished before they are committed"
         );
+        if self.watches_writes {
+            self.observe_writes(effects, origin, tables, &*txn)?;
+            self.outdate_repair(&tables.version.manifest.application, origin);
+        }
         // A feed compares each write with the stored row, so this precedes the writes.
         let changes = if stages.has(Stage::Feeds) && !self.catalog.feeds.is_empty() {
             Some(self.row_changes(effects, tables, origin, txn)?)

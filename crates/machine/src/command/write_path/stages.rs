@@ -1,5 +1,6 @@
 //! The causes of writes, and the stages that each of them runs.
 
+use crate::repair::model::RepairRange;
 use crate::{Catalog, Feature, Index};
 
 /// The reason for a set of writes.
@@ -11,6 +12,8 @@ pub(crate) enum WriteCause<'n> {
     Expiry,
     /// One row from a file, from etcd, or from a migration without a journal.
     Import,
+    /// The rows that correct the commands in this range.
+    Repair(RepairRange),
     /// A batch of a verified migration.
     Replication,
     /// The timers that a new configuration of the `documents` application sets.
@@ -107,7 +110,7 @@ impl<'n> WriteCause<'n> {
         const COMMAND: Stages = COMMIT.with(&[Indexes, IndexBudget, Moves, Steps, Displacement, Uniqueness]);
         match self {
             // The application can read the rows that it has written.
-            WriteCause::Command(_) | WriteCause::Expiry => COMMAND,
+            WriteCause::Command(_) | WriteCause::Expiry | WriteCause::Repair(_) => COMMAND,
             WriteCause::Import => const { COMMAND.with(&[Readability]) },
             // A batch can contain many commands, and its migration examines the duplicates itself.
             WriteCause::Replication if catalog.has(Feature::CheckedImports) => {
@@ -129,11 +132,18 @@ impl<'n> WriteCause<'n> {
         }
     }
 
+    /// Returns whether the writes can change a document as the active version reads it.
+    pub(crate) fn changes_documents(self) -> bool {
+        use WriteCause::{Command, Expiry, Import, Repair, Replication};
+        matches!(self, Command(_) | Expiry | Import | Repair(_) | Replication)
+    }
+
     /// Returns the command that feeds and reports of failed timers name as the author of the writes.
     pub(crate) fn command(self) -> &'n str {
         match self {
             WriteCause::Command(name) => name,
             WriteCause::Expiry => "expire",
+            WriteCause::Repair(_) => "repair",
             WriteCause::Import | WriteCause::Replication => "migrate",
             WriteCause::ConfiguredTimers => "switch",
             WriteCause::IndexBackfill

@@ -15,6 +15,7 @@ use crate::migration::model::kafka_import::ImportKafka;
 use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
+use crate::repair::model::Repair;
 use crate::standby::model::Promotion;
 use crate::tables::model::remainders::PurgeRemainders;
 use crate::tiering::model as tiering;
@@ -268,6 +269,8 @@ kinds! {
     79 AdvanceErasure(body: AdvanceErasure) [MayUseReserve, Since(Feature::Erasure)];
     /// Like [`Body::ImportEvents`], but also records the formats that the other cluster has for the events.
     80 ImportFormattedEvents(body: (ImportEvents, ImportedFormats)) [Since(Feature::StreamFormats)];
+    /// Holds an application's commands, or writes its corrected rows.
+    81 Repair(body: Repair) [Clients, Since(Feature::Repairs)];
 }
 
 impl Body {

@@ -424,6 +424,10 @@ fn of_administration(node: NodeId) -> Vec<Body> {
                 continued: None,
             },
         )),
+        Body::Repair(crate::repair::Repair {
+            application: "notes".into(),
+            step: crate::repair::RepairStep::Hold,
+        }),
     ]
 }
 

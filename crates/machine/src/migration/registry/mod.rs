@@ -207,6 +207,8 @@ fields!(Machine {
     catalog_dirty: [],
     deadline: [],
     rehearsing: [],
+    observer: [],
+    watches_writes: [],
     is_importing: [],
     has_incoming_migration: [],
     timer_next: [],
@@ -288,6 +290,7 @@ fields!(Catalog {
     stream_formats: [Streams],
     inherited_chains: [Applications],
     former_commands: [Applications],
+    repair_holds: [Applications],
     read_versions: [Consumers],
     continued_topics: [Streams, Topics],
 });

@@ -44,6 +44,7 @@ impl Body {
             Body::PurgeApplication(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeTable(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeRemainders(request) => Action::with(Right::Change, &request.application),
+            Body::Repair(request) => Action::with(Right::Change, &request.application),
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
             Body::ResolveCalls(request) => Action::with(Right::Change, &request.application),
             Body::ControlConversion(requested) => Action::with(Right::Change, &requested.application),
@@ -66,6 +67,7 @@ impl Body {
             Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::PlanMembers(_) | Body::ReconcileMembers(_) | Body::SetLeaderZones(_) => Action::to(Right::Operate),
             Body::ImportEvents(_) | Body::ImportFormattedEvents(_) => Action::to(Right::Operate),
+            Body::OpenWindow(_) | Body::Rehearsed(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::Kafka(_) | Body::CleanTopics(_) | Body::MigrateTopics(_) | Body::Tick => Action::to(Right::Operate),
             Body::ImportKafka(request) => Action::to(request.required_right()),
@@ -81,8 +83,6 @@ impl Body {
             | Body::ResumeCommands
             | Body::AdvanceErasure(_)
             | Body::ReportDigest(_)
-            | Body::OpenWindow(_)
-            | Body::Rehearsed(_)
             | Body::ConvertRows(_)
             | Body::AssignVerification(_)
             | Body::Verified(_)

@@ -62,7 +62,9 @@ impl Body {
     #[must_use]
     pub fn is_audited(&self) -> bool {
         let controls_calls = matches!(self, Body::ResolveCalls(_) | Body::PauseCalls(_));
-        controls_calls || !(self.is_client_request() || matches!(self, Body::ModuleChunk(_)))
+        controls_calls
+            || matches!(self, Body::Repair(_))
+            || !(self.is_client_request() || matches!(self, Body::ModuleChunk(_)))
     }
 }
 

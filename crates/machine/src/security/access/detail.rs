@@ -62,6 +62,7 @@ impl Body {
             Body::PlanMigration(plan) | Body::Replicate(Replicate::Plan { plan, .. }) => plan.application.clone(),
             Body::ControlJournal(request) => request.application.clone(),
             Body::StepLineage(step) => step.detail(),
+            Body::Repair(request) => request.detail(),
             Body::ImportKafka(request) => request.detail(),
             Body::ChangeAccess(requested) => requested.detail(),
             Body::SetTopicDefaults(changes) => topic_defaults(changes),

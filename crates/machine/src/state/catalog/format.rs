@@ -140,6 +140,7 @@ const PARTS: &[Part] = &[
     field!(continued_topics),
     field!(inherited_chains),
     field!(former_commands),
+    field!(repair_holds),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

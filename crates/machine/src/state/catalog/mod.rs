@@ -151,6 +151,8 @@ pub struct Catalog {
     pub continued_topics: Section<crate::formats::model::ContinuedTopics>,
     /// The commands and payload versions that only the source of a takeover has accepted, by application.
     pub former_commands: Section<BTreeMap<String, BTreeSet<(String, u16)>>>,
+    /// The applications whose rows are about to be repaired.
+    pub repair_holds: Section<BTreeMap<String, crate::repair::model::Hold>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

@@ -3,6 +3,7 @@
 //! Batching provides the throughput. The requests that arrived since the previous proposal go into one entry, as far as
 //! their applications' turns allow. If apply defers commands, the driver proposes them again (docs/adr/0050).
 
+mod holds;
 mod submission;
 mod turns;
 mod window;
@@ -60,6 +61,7 @@ pub struct Driver {
     waiting: Vec<Submission>,
     /// The requests that apply has deferred. While there are any, no requests are proposed.
     deferred: Vec<Submission>,
+    holds: holds::Holds,
     arrivals: u64,
     window: Window,
     /// Number of proposals so far. It identifies a proposal in log events until its index is known.
@@ -89,6 +91,7 @@ impl Driver {
             event_sender: event_sender.clone(),
             waiting: Vec::new(),
             deferred: Vec::new(),
+            holds: holds::Holds::default(),
             arrivals: 0,
             window: Window::default(),
             proposals: 0,
@@ -105,7 +108,9 @@ impl Driver {
     /// Runs the driver until the node stops.
     async fn run(mut self) {
         loop {
-            let event = match self.propose_what_fits().await {
+            let delay = self.propose_what_fits().await;
+            let poll = self.holds.has_queued().then_some(holds::POLL_INTERVAL);
+            let event = match delay.into_iter().chain(poll).min() {
                 Some(delay) => timeout(&self.environment, delay, self.events.recv()).await,
                 None => Ok(self.events.recv().await),
             };
@@ -151,6 +156,9 @@ impl Driver {
             }
             self.resume().await;
         }
+        let times = || (self.clocks.log_time(), self.metrics.clock.now());
+        self.holds
+            .update(&mut self.waiting, &self.applied_state.catalog(), times);
         loop {
             let waiting = self.waiting.iter().map(Submission::size);
             let now = || self.metrics.clock.now();

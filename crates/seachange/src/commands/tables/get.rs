@@ -6,6 +6,7 @@ use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
+use crate::commands::history::AsOf;
 
 /// Flags of `get`.
 #[derive(Debug, clap::Args)]
@@ -24,7 +25,7 @@ pub struct Arguments {
     #[arg(long, conflicts_with = "json")]
     pub raw: bool,
     /// Write only the bytes of the blob that this field of the document refers to
-    #[arg(long, value_name = "FIELD", conflicts_with_all = ["json", "raw"])]
+    #[arg(long, value_name = "FIELD", conflicts_with_all = ["json", "raw", "as_of"])]
     pub blob: Option<String>,
     #[command(flatten)]
     pub layout: Layout,
@@ -32,6 +33,8 @@ pub struct Arguments {
     pub freshness: Freshness,
     #[command(flatten)]
     pub cluster: ClusterFlags,
+    #[command(flatten)]
+    past: AsOf,
 }
 
 /// The flag with which `get`, `scan` and `watch` select a layout.
@@ -85,7 +88,14 @@ impl Arguments {
             let read = admin.get_blob((&self.app, &self.table), &self.key, field, consistency);
             return output::bytes(&read.await?);
         }
-        let response = admin.get_row(&self.app, &self.table, &self.key, consistency).await?;
+        let response = match self.past.as_of {
+            Some(point) => {
+                self.past
+                    .get(point, (&self.app, &self.table, &self.key), &self.cluster, &environment)
+                    .await?
+            }
+            None => admin.get_row(&self.app, &self.table, &self.key, consistency).await?,
+        };
         if self.cluster.json {
             return output::json(&response);
         }

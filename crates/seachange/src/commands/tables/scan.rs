@@ -10,6 +10,7 @@ use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::commands::documents::api::print_warnings;
+use crate::commands::history::{AsOf, Point, Range};
 
 /// Number of rows requested per page. A node returns fewer if the rows are large.
 const PAGE_ROWS: usize = 1000;
@@ -22,6 +23,7 @@ Example:
   seachange scan ledger accounts --filter '{\"balance\":{\"$gte\":1000}}' --count
 
 All rows reflect one log index.")]
+#[command(mut_arg("as_of", |as_of| as_of.conflicts_with_all(["index", "filter"])))]
 pub struct Arguments {
     /// Application name
     pub app: String,
@@ -66,6 +68,8 @@ pub struct Arguments {
     pub freshness: Freshness,
     #[command(flatten)]
     pub cluster: ClusterFlags,
+    #[command(flatten)]
+    past: AsOf,
 }
 
 impl Arguments {
@@ -74,6 +78,9 @@ impl Arguments {
     /// # Errors
     /// The table does not exist, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        if let Some(point) = self.past.as_of {
+            return self.read_past(point, &environment).await;
+        }
         let admin = self.layout.select(self.cluster.admin(&environment)?, &self.app);
         let admin = self.filter.iter().fold(admin, Admin::with_filter);
         // A view costs the node a checkpoint, which a single page does not need.
@@ -86,6 +93,43 @@ impl Arguments {
                 |admin, _| self.read(admin, false),
             )
             .await?;
+        }
+        Ok(())
+    }
+
+    async fn read_past(&self, point: Point, environment: &Environment) -> anyhow::Result<()> {
+        // No UTF-8 text contains the byte 0xff, so incrementing the last byte cannot overflow.
+        let after_prefix = self
+            .prefix
+            .as_deref()
+            .and_then(|it| it.as_bytes().split_last())
+            .map(|(last, rest)| [rest, &[last + 1]].concat());
+        let limit = usize::try_from(self.limit)
+            .ok()
+            .filter(|_| !self.all && !self.count)
+            .unwrap_or(usize::MAX);
+        let range = Range {
+            app: &self.app,
+            table: &self.table,
+            start: self.prefix.clone().or(self.start.clone()).unwrap_or_default().into(),
+            end: after_prefix
+                .or(self.end.clone().map(String::into_bytes))
+                .map(Into::into),
+            reverse: self.reverse,
+            limit: limit.saturating_add(1),
+        };
+        let (index, rows) = self.past.scan(point, range, &self.cluster, environment).await?;
+        if self.count {
+            return self.cluster.print(
+                &serde_json::json!({"index": index.0, "count": rows.len()}),
+                rows.len().to_string(),
+            );
+        }
+        rows.iter()
+            .take(limit)
+            .try_for_each(|row| output::row(self.cluster.json, row))?;
+        if rows.len() > limit {
+            self.print_truncation_notice();
         }
         Ok(())
     }

@@ -230,6 +230,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(desire_topology(cluster)),
     },
     Step {
+        name: "repair",
+        features: &[Feature::Repairs],
+        run: |cluster| Box::pin(crate::repair::repair(cluster)),
+    },
+    Step {
         name: "erasure",
         features: &[Feature::Erasure, Feature::SegmentRolls],
         run: |cluster| Box::pin(erase(cluster)),

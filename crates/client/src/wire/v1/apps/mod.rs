@@ -8,6 +8,7 @@ mod manifest;
 mod migrations;
 mod plan;
 mod rehearsal;
+mod repair;
 mod step_preview;
 
 pub use application::{
@@ -30,4 +31,5 @@ pub use migrations::{
 };
 pub use plan::ChangePlan;
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
+pub use repair::{RepairRequest, RepairResponse, RepairRow};
 pub use step_preview::{DroppedValues, FinalizePreview, FinalizePreviewRequest, RevertPreview, RevertResponse};

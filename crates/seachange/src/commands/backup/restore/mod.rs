@@ -1,7 +1,7 @@
 //! `seachange restore`: creates a new cluster from a backup or from a stopped node's data directory.
 
 mod dry_run;
-mod point_in_time;
+pub(crate) mod point_in_time;
 mod security;
 mod staging;
 mod survivor;

@@ -43,7 +43,7 @@ impl TargetFlags {
 }
 
 /// Parses an RFC 3339 time. The offset is required, because a wrong guess would silently restore another state.
-fn time_ms(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn time_ms(text: &str) -> Result<u64, &'static str> {
     let parse = || {
         let text = text.trim().to_ascii_uppercase();
         let (local, offset) = text.split_at(

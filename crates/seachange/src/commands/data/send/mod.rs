@@ -81,6 +81,9 @@ pub struct Arguments {
     /// Show the processing stages of the command and the duration of each
     #[arg(long, conflicts_with = "file")]
     pub trace: bool,
+    /// Apply the command at most once: while the cluster stores this key, a repeat prints the first reply
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["file", "trace", "blob"])]
+    idempotency_key: Option<String>,
     /// Version of the payload
     #[arg(long, default_value_t = 1)]
     pub payload_version: u16,
@@ -114,7 +117,16 @@ impl Arguments {
             }
             None => self.payload.clone().unwrap_or_default().into_bytes(),
         };
-        let reply = sender.submit_one(&self, payload.into(), environment).await?;
+        let reply = match &self.idempotency_key {
+            Some(key) => {
+                let (name, version, payload) = (self.command.clone().into(), self.payload_version, payload.into());
+                self.cluster
+                    .admin(environment)?
+                    .submit_once(&self.app, &client::Command { name, version, payload }, key)
+                    .await?
+            }
+            None => sender.submit_one(&self, payload.into(), environment).await?,
+        };
         if self.cluster.json {
             output::json(&reply)?;
         } else if reply.outcome == CommandOutcome::Applied && !reply.reply.is_empty() {

@@ -10,9 +10,9 @@ use store::log::Identity;
 use store::snapshot::{Reader, SNAPSHOT_FILE};
 
 use super::copying::{Copied, CopyDirectory};
-use super::{Arguments, explain};
+use super::explain;
 use crate::cli::output;
-use crate::commands::backup::source;
+use crate::commands::backup::source::{self, BucketFlags};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -21,31 +21,27 @@ pub fn is_backup(from: &Path) -> bool {
     source::is_directory_backup(from) || source::is_continuous(from)
 }
 
-/// Copies the newest snapshot before the entries that `arguments` select, and the log after it.
+/// Copies the newest snapshot that does not follow `target`, and the log after it up to `end`.
 ///
 /// # Errors
 /// The backup cannot be read, or does not contain those entries.
-pub async fn copy(arguments: &Arguments, from: &Path, environment: &Environment) -> anyhow::Result<Copied> {
-    let mut directory = CopyDirectory::new(&environment.disk, arguments.keep.as_deref())?;
+pub async fn copy(
+    flags: &BucketFlags,
+    keep: Option<&Path>,
+    (target, end): (Target, Option<Index>),
+    from: &Path,
+    environment: &Environment,
+) -> anyhow::Result<Copied> {
+    let mut directory = CopyDirectory::new(&environment.disk, keep)?;
     let (start, snapshot_bytes, last) = if source::is_directory_backup(from) {
         let (index, bytes) = copy_snapshot(&from.join(SNAPSHOT_FILE), directory.directory(), environment).await?;
         (index, bytes, index)
     } else {
-        let (bucket, epochs) = arguments.bucket.open_one(from, environment).await?;
-        // With --use, the replay continues after --at-index.
-        let end = arguments
-            .to_index
-            .or(arguments.at_index.filter(|_| arguments.package.is_none()));
-        let first = arguments
-            .from_index
-            .map(|index| index - 1)
-            .or(arguments.at_index)
-            .or(end);
-        let target = first.map_or(Target::Latest, |index| Target::Index(Index(index)));
-        let plan = Plan::find(&bucket, &epochs, arguments.bucket.epoch.as_deref(), target).await;
+        let (bucket, epochs) = flags.open_one(from, environment).await?;
+        let plan = Plan::find(&bucket, &epochs, flags.epoch.as_deref(), target).await;
         let mut plan = plan.map_err(source::explain)?;
         loop {
-            let continued = plan.clone().continued_to(end.map(Index));
+            let continued = plan.clone().continued_to(end);
             let error = match copy_for_replay(&bucket, &continued, directory.directory()).await {
                 Ok(bytes) => break (plan.snapshot.index, bytes, continued.last),
                 Err(error) => error,
@@ -56,10 +52,7 @@ pub async fn copy(arguments: &Arguments, from: &Path, environment: &Environment)
             output::progress(format!("warning: {error}; trying an earlier snapshot"));
             // This deletes the incomplete copy.
             drop(directory);
-            (plan, directory) = (
-                earlier,
-                CopyDirectory::new(&environment.disk, arguments.keep.as_deref())?,
-            );
+            (plan, directory) = (earlier, CopyDirectory::new(&environment.disk, keep)?);
         }
     };
     directory.finish();

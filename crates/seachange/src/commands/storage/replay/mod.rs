@@ -2,10 +2,10 @@
 //! runs.
 
 mod compare;
-mod copying;
-mod from_backup;
+pub(crate) mod copying;
+pub(crate) mod from_backup;
 mod record;
-mod show;
+pub(crate) mod show;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use environment::Environment;
 use environment::channel::oneshot;
 use host::Registry;
 use machine::{Catalog, Failure, Index, Outcome, Read, ReadValue, RequestView};
+use node::backup::restore::Target;
 use node::replay::{Archive, Checkpointed, Error, Proof, Replay, Source, Step, Witness};
 use serde_json::json;
 
@@ -239,7 +240,14 @@ impl Arguments {
         let last = self.at_index.or(self.to_index).map(Index);
         let first = self.from_index.map(Index);
         let copied = if from_backup::is_backup(Path::new(address)) {
-            from_backup::copy(&self, Path::new(address), environment).await?
+            from_backup::copy(
+                &self.bucket,
+                self.keep.as_deref(),
+                self.backup_range(),
+                Path::new(address),
+                environment,
+            )
+            .await?
         } else {
             copying::copy(environment, address, self.keep.as_deref(), first, last, self.json).await?
         };
@@ -254,6 +262,17 @@ impl Arguments {
         replayed
             .await
             .unwrap_or_else(|_| Err(CliError::failed("the replay ended without a result", "").into()))
+    }
+
+    /// Returns the state that a copy of a backup must start before, and its last entry.
+    fn backup_range(&self) -> (Target, Option<Index>) {
+        // With --use, the replay continues after --at-index.
+        let end = self.to_index.or(self.at_index.filter(|_| self.package.is_none()));
+        let first = self.from_index.map(|index| index - 1).or(self.at_index).or(end);
+        (
+            first.map_or(Target::Latest, |index| Target::Index(Index(index))),
+            end.map(Index),
+        )
     }
 
     /// Replays the data in a directory. Blocks until the replay is complete.

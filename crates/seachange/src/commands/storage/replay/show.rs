@@ -192,7 +192,13 @@ impl Printer {
     }
 
     /// Prints the final summary.
-    pub fn end(&self, tally: &Tally, replay: &Replay, not_reached: Option<Index>, seconds: f64) -> anyhow::Result<()> {
+    pub(super) fn end(
+        &self,
+        tally: &Tally,
+        replay: &Replay,
+        not_reached: Option<Index>,
+        seconds: f64,
+    ) -> anyhow::Result<()> {
         let per_second = tally.commands as f64 / seconds.max(f64::MIN_POSITIVE);
         if self.json {
             return output::json(&json!({

@@ -1,0 +1,92 @@
+//! Observes one application during a replay: the rows that each command changes, and the rows that fixed code would have left.
+//!
+//! A node's own machine has no observer. An observer only reads, so the replay reaches the digests of production.
+
+mod correction;
+pub(crate) mod model;
+mod overlay;
+mod rerun;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+pub use self::model::{Author, Correction, Divergence, EmittedEvent, Observer, RowChange, WriteSet};
+use crate::command::tables::Tables;
+use crate::command::write_path::{WriteCause, WriteOrigin};
+use crate::state::effects::Effects;
+use crate::{Machine, Offset, StateError, StateRead};
+
+impl Machine {
+    /// Returns the observer, and creates it if there is none. Only a replay may call this.
+    pub fn observer(&mut self) -> &mut Observer {
+        (self.rehearsing, self.watches_writes) = (true, true);
+        self.observer.get_or_insert_default()
+    }
+
+    /// Records writes that are about to be stored.
+    #[cold]
+    pub(crate) fn observe_writes(
+        &mut self,
+        effects: &Effects,
+        origin: &WriteOrigin<'_>,
+        tables: &Tables<'_>,
+        state: &dyn StateRead,
+    ) -> Result<(), StateError> {
+        let manifest = &tables.version.manifest;
+        let Some(observer) = self
+            .observer
+            .as_mut()
+            .filter(|it| it.application == manifest.application)
+        else {
+            return Ok(());
+        };
+        let author = match origin.cause {
+            WriteCause::Command(_) if !self.is_importing => Author::Command,
+            WriteCause::Command(_) | WriteCause::Import | WriteCause::Replication => Author::Import,
+            WriteCause::Expiry => Author::Expiry,
+            WriteCause::Repair(range) => Author::Repair(range),
+            _ => Author::Migration,
+        };
+        let mut rows = Vec::new();
+        for (id, key, row) in effects.writes.all() {
+            let Some(table) = tables.name(id) else { continue };
+            let (before, after) = (
+                state.get(id, key)?.map(|it| it.document),
+                row.clone().map(|it| it.document),
+            );
+            if before != after {
+                let (table, key) = (table.to_owned(), Bytes::copy_from_slice(key));
+                rows.push(RowChange {
+                    table,
+                    key,
+                    before,
+                    after,
+                });
+            }
+        }
+        let (mut ends, mut events) = (BTreeMap::new(), Vec::new());
+        for stream in effects.events.iter().map(|(position, _)| &manifest.streams[position]) {
+            let end = ends
+                .entry(stream)
+                .or_insert_with(|| self.position.streams.get(stream).map_or(0, |it| it.0));
+            events.push((stream.clone(), Offset(*end)));
+            *end += 1;
+        }
+        let (position, ordinal, version) = (origin.position, self.commands_run.len(), manifest.version);
+        observer.writes.push(WriteSet {
+            author,
+            position,
+            ordinal,
+            version,
+            rows,
+            events,
+        });
+        match &mut observer.correction {
+            Some(correction) if !matches!(origin.cause, WriteCause::Command(_)) => {
+                correction.follow(&effects.writes, origin, tables, state)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}

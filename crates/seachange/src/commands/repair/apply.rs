@@ -1,0 +1,328 @@
+//! `seachange repair apply`
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use client::wire::{RepairRequest, RepairRow, to_base64};
+use client::{Admin, Error};
+use environment::Environment;
+use machine::repair::{BYTES_MAX, HOLD_MS, ROWS_MAX};
+use machine::replay::RowChange;
+use machine::{Index, Read, ReadValue};
+use serde_json::json;
+
+use super::difference::{Differences, differences, patched};
+use super::file::{Irreversible, Plan, PlannedRow};
+use super::tracking::{RowName, Tracking, blocked, read_fixed};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::{home, output};
+use crate::commands::history::describe;
+
+/// The number of holds after which the command gives up.
+const HOLDS_MAX: usize = 3;
+const HOLD: Duration = Duration::from_millis(HOLD_MS);
+/// The duration of a catch-up after which the next one is expected to fit into a hold.
+const CAUGHT_UP: Duration = Duration::from_millis(HOLD_MS / 4);
+const CATCH_UPS_MAX: usize = 20;
+
+/// Flags of `repair apply`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange repair apply plan.json --reason 'version 2 charged a double fee'
+
+The leader queues the application's commands for at most two seconds. The inverse plan is saved next to the plan. The command
+requires the permissions `backup` and `change APP`.")]
+pub struct Arguments {
+    /// File from `repair plan`, or the inverse plan of an earlier repair
+    #[arg(value_parser = home::path())]
+    plan: PathBuf,
+    /// Reason to record in the audit log
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    reason: String,
+    /// Directory of the fixed version [default: the one in the plan]
+    #[arg(long = "use", value_name = "DIRECTORY", value_parser = home::path())]
+    fixed: Option<PathBuf>,
+    /// Write the current correction even if its rows, fields or numeric differences are not the plan's
+    #[arg(long)]
+    accept_updated: bool,
+    /// Write a plan that exceeds the limit of one entry in several entries, between which commands run
+    #[arg(long)]
+    in_parts: bool,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+}
+
+struct Applying<'a> {
+    arguments: &'a Arguments,
+    environment: &'a Environment,
+    admin: Admin,
+    plan: Plan,
+    tracking: Tracking,
+    /// The rows of the plan that have not been written.
+    reviewed: BTreeMap<RowName, Differences>,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, environment: &Environment) -> anyhow::Result<()> {
+        let plan = Plan::read(&self.plan)?;
+        super::require_accepted(&plan.refused, &plan.accepted)?;
+        let tracking = match &plan.fixed {
+            Some(planned) => {
+                let (candidate, fixed) =
+                    read_fixed(self.fixed.as_ref().unwrap_or(&planned.directory), &plan.application)?;
+                if fixed.digest != planned.digest {
+                    let what = format!(
+                        "the code in {} is not the one that the plan was made with",
+                        fixed.directory.display()
+                    );
+                    return Err(blocked(what, "Select that code with --use, or make a new plan."));
+                }
+                let mut tracking = Tracking::of_plan(&plan, Index(plan.first - 1), &self.cluster, environment).await?;
+                tracking.correct(plan.range(), plan.release, &candidate)?;
+                tracking
+            }
+            None => Tracking::of_plan(&plan, Index(plan.index), &self.cluster, environment).await?,
+        };
+        let (admin, reviewed) = (
+            self.cluster.admin(environment)?,
+            corrections(&Vec::from_iter(plan.rows.iter().map(PlannedRow::change))),
+        );
+        let mut applying = Applying {
+            arguments: self,
+            environment,
+            admin,
+            plan,
+            tracking,
+            reviewed,
+        };
+        if applying.prepare().await?.is_empty() {
+            return self.cluster.print(&json!({"rows": 0}), "no row needs a repair");
+        }
+        while applying.write_part().await? {
+            environment.sleep(HOLD).await;
+            applying.prepare().await?;
+        }
+        Ok(())
+    }
+}
+
+fn corrections(rows: &[RowChange]) -> BTreeMap<RowName, Differences> {
+    let of = |it: &RowChange| {
+        (
+            (it.table.clone(), it.key.clone()),
+            differences(it.before.as_deref(), it.after.as_deref()),
+        )
+    };
+    rows.iter().map(of).collect()
+}
+
+/// Returns how many of the rows fit into one entry.
+fn part_size(rows: &[RowChange]) -> usize {
+    let mut bytes = 0;
+    let fits = |row: &&RowChange| {
+        bytes += row.table.len() + row.key.len() + row.after.as_ref().map_or(0, |it| it.len());
+        bytes <= BYTES_MAX
+    };
+    rows.iter().take(ROWS_MAX).take_while(fits).count()
+}
+
+impl Applying<'_> {
+    /// Catches up and checks the correction, before any command has to wait.
+    async fn prepare(&mut self) -> anyhow::Result<Vec<RowChange>> {
+        for _ in 0..CATCH_UPS_MAX {
+            let started = self.environment.clock.now();
+            self.tracking.catch_up().await?;
+            if self.environment.clock.now() - started < CAUGHT_UP {
+                break;
+            }
+        }
+        self.checked_rows()
+    }
+
+    fn checked_rows(&mut self) -> anyhow::Result<Vec<RowChange>> {
+        let rows = if self.plan.fixed.is_some() {
+            self.tracking.corrected_rows()?
+        } else {
+            self.inverse_rows()?
+        };
+        if rows.is_empty() {
+            return Ok(rows);
+        }
+        super::require_accepted(&self.tracking.found.refused, &self.plan.accepted)?;
+        let current = corrections(&rows);
+        let mut names = current.keys().chain(self.reviewed.keys());
+        if let Some(name) = names.find(|it| !self.arguments.accept_updated && current.get(it) != self.reviewed.get(it))
+        {
+            let [was, is] = [&self.reviewed, &current]
+                .map(|all| all.get(name).map_or("no change".to_owned(), |it| json!(it).to_string()));
+            let what = format!(
+                "the correction is no longer the plan's: {}/{} needs {is} instead of {was}",
+                name.0,
+                output::text(&name.1)
+            );
+            return Err(blocked(what, "Make and review a new plan, or add --accept-updated."));
+        }
+        if part_size(&rows) < rows.len() && !self.arguments.in_parts {
+            let what = format!(
+                "the correction of {} rows exceeds the limit of {ROWS_MAX} rows and {BYTES_MAX} bytes",
+                rows.len()
+            );
+            return Err(blocked(
+                what,
+                "Add --in-parts if commands may see a partly repaired state.",
+            ));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the rows of an inverse plan, with the changes that commands have made since the repair.
+    fn inverse_rows(&mut self) -> anyhow::Result<Vec<RowChange>> {
+        let planned = Vec::from_iter(
+            self.plan
+                .rows
+                .iter()
+                .map(PlannedRow::change)
+                .filter(|it| self.reviewed.contains_key(&(it.table.clone(), it.key.clone()))),
+        );
+        let names = BTreeSet::from_iter(self.reviewed.keys().cloned());
+        let repairs = self
+            .tracking
+            .found
+            .repairs
+            .iter()
+            .filter(|(.., rows)| !rows.is_disjoint(&names));
+        if !matches!(Vec::from_iter(repairs)[..], [(_, range, rows)] if *range == self.plan.range() && rows.is_superset(&names))
+        {
+            return Err(blocked(
+                "the repair of this inverse plan was not written, or another repair has changed its rows since",
+                "",
+            ));
+        }
+        let mut rows = Vec::new();
+        for change in planned {
+            let read = Read::Get {
+                application: self.plan.application.clone(),
+                table: change.table.clone(),
+                key: change.key.clone(),
+            };
+            let value = self
+                .tracking
+                .history
+                .replay
+                .read(&read)
+                .map_err(|error| blocked(error.to_string(), ""))?;
+            let ReadValue::Document(now) = value else { continue };
+            let after = patched(now.as_deref(), change.before.as_deref(), change.after.as_deref(), 0);
+            let after = after.map_err(|_| {
+                blocked(
+                    format!("a command has overwritten the repair of a row: {}", describe(&change)),
+                    "",
+                )
+            })?;
+            rows.push(RowChange {
+                before: now,
+                after: after.map(Into::into),
+                ..change
+            });
+        }
+        Ok(rows)
+    }
+
+    /// Writes as many rows as fit into an entry, and returns whether more remain.
+    async fn write_part(&mut self) -> anyhow::Result<bool> {
+        for _ in 0..HOLDS_MAX {
+            let held = Index(self.admin.hold_for_repair(&self.plan.application).await?.index);
+            let written = self.write_during_hold(held).await;
+            if let Ok(Some(has_more)) = written {
+                return Ok(has_more);
+            }
+            // The hold also ends by itself.
+            self.admin.release_repair_hold(&self.plan.application).await.ok();
+            written?;
+            self.environment.sleep(HOLD).await;
+            self.prepare().await?;
+        }
+        let what = format!(
+            "the rows were not written, because {} kept changing",
+            self.plan.application
+        );
+        let remedy = "Timers, calls and Kafka producers are not queued. Pause them, reduce the load, or use `seachange repair compensate`.";
+        Err(CliError::failed(what, remedy).with_code("repair_outdated").into())
+    }
+
+    /// Returns `None` if the hold has ended without a write.
+    async fn write_during_hold(&mut self, held: Index) -> anyhow::Result<Option<bool>> {
+        let started = self.environment.clock.now();
+        while self.environment.clock.now() - started < HOLD {
+            self.tracking.catch_up().await?;
+            if self.tracking.history.replay.applied() < held {
+                continue;
+            }
+            let rows = self.checked_rows()?;
+            let (part, rest) = rows.split_at(part_size(&rows));
+            if part.is_empty() || self.write(part).await? {
+                return Ok(Some(!rest.is_empty()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Saves the inverse plan and writes the rows. Returns false if they are outdated.
+    async fn write(&mut self, rows: &[RowChange]) -> anyhow::Result<bool> {
+        let through = self.tracking.history.replay.applied().0;
+        let inverted = |it: &RowChange| {
+            PlannedRow::of(&RowChange {
+                before: it.after.clone(),
+                after: it.before.clone(),
+                ..it.clone()
+            })
+        };
+        let inverse = Plan {
+            fixed: None,
+            index: through,
+            rows: rows.iter().map(inverted).collect(),
+            irreversible: Irreversible::default(),
+            ..self.plan.clone()
+        };
+        let path = self.arguments.plan.with_extension(format!("inverse-{through}.json"));
+        inverse.write(&path)?;
+        let mut request = RepairRequest::default();
+        (request.through, request.first, request.last) = (through, self.plan.first, self.plan.last);
+        (request.reason, request.rows) = (self.arguments.reason.clone(), rows.iter().map(encode).collect());
+        let index = match self.admin.repair(&self.plan.application, &request).await {
+            Ok(response) => response.index,
+            Err(failed) => {
+                // After any other error, the rows may have been written.
+                if matches!(&failed.error, Error::Problem(problem) if problem.status < 500) {
+                    std::fs::remove_file(&path)?;
+                }
+                return match failed.reason.as_deref() {
+                    Some("repair_outdated") => Ok(false),
+                    _ => Err(failed.error.into()),
+                };
+            }
+        };
+        for row in rows {
+            self.reviewed.remove(&(row.table.clone(), row.key.clone()));
+        }
+        let text = format!(
+            "rows written at index {index}: {}; the inverse plan is in {}",
+            rows.len(),
+            path.display()
+        );
+        self.arguments
+            .cluster
+            .print(&json!({"index": index, "rows": rows.len(), "inverse": path}), text)?;
+        Ok(true)
+    }
+}
+
+fn encode(change: &RowChange) -> RepairRow {
+    let mut row = RepairRow::default();
+    (row.table, row.key_base64) = (change.table.clone(), to_base64(&change.key));
+    row.document_base64 = change.after.as_deref().map(to_base64);
+    row
+}
