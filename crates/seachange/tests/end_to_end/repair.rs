@@ -8,10 +8,12 @@ use tempfile::TempDir;
 
 use crate::binary::{CommandLine, app, assert_mentions, cluster};
 
-/// Returns a version of the counter that adds `step`, and that refuses to count a counter with three digits.
+/// Returns a renamed version of the counter that adds `step`, and that refuses to count a counter with three digits.
 fn counter(version: u32, step: u32) -> TempDir {
     let (package, read) = (tempfile::tempdir().unwrap(), |file| {
-        std::fs::read_to_string(app("counter-wat").join(file)).unwrap()
+        std::fs::read_to_string(app("counter-wat").join(file))
+            .unwrap()
+            .replace("counter.counted", "tallies.counted")
     });
     let code = read("counter.wat").replacen(
         "(i64.add\n          (i64.const 1)",
@@ -22,7 +24,9 @@ fn counter(version: u32, step: u32) -> TempDir {
         "(if (i64.eq (local.get $read) (i64.const 3)) (then (return (call $output (i32.const 64) (i32.const 64)))))";
     let code = code.replacen("(local.set $digits\n", &format!("{limit} (local.set $digits\n"), 1);
     std::fs::write(package.path().join("counter.wasm"), wat::parse_str(code).unwrap()).unwrap();
-    let manifest = read("manifest.toml").replace("version = 1", &format!("version = {version}"));
+    let manifest = read("manifest.toml")
+        .replace("\"counter\"", "\"tallies\"")
+        .replace("version = 1", &format!("version = {version}"));
     std::fs::write(package.path().join("manifest.toml"), manifest).unwrap();
     package
 }
@@ -45,25 +49,25 @@ impl Incident {
         it.line.ok(&[
             "app",
             "upgrade",
-            "counter",
+            "tallies",
             counter(2, bad_step).path().to_str().unwrap(),
         ]);
         it.count("a");
         it.count("b");
-        it.line.ok(&["change", "revert", "counter"]);
+        it.line.ok(&["change", "revert", "tallies"]);
         it.count("a");
         it
     }
 
     fn count(&self, name: &str) -> u64 {
-        self.line.json(&["send", "counter", "count", &format!("{name:?}")])["index"]
+        self.line.json(&["send", "tallies", "count", &format!("{name:?}")])["index"]
             .as_u64()
             .unwrap()
     }
 
     fn value(&self, name: &str) -> u64 {
         self.line
-            .ok(&["get", "counter", "counters", name])
+            .ok(&["get", "tallies", "counters", name])
             .trim()
             .parse()
             .unwrap()
@@ -80,7 +84,7 @@ impl Incident {
                 &[
                     "repair",
                     "plan",
-                    "counter",
+                    "tallies",
                     "--release",
                     "2",
                     "--use",
@@ -101,7 +105,7 @@ impl Incident {
     }
 
     fn log(&self, flags: &[&str]) -> Vec<Value> {
-        let lines = self.line.ok(&[&["log", "counter", "--json"], flags].concat());
+        let lines = self.line.ok(&[&["log", "tallies", "--json"], flags].concat());
         lines.lines().skip(1).map(|line| line.parse().unwrap()).collect()
     }
 }
@@ -117,7 +121,7 @@ pub async fn repair(cluster: &LocalCluster) {
 async fn log_explains_a_row() {
     let (cluster, _environment) = cluster(1).await;
     let it = Incident::new(&cluster, 10, 1);
-    it.line.fails(1, &["send", "counter", "count", "7"]);
+    it.line.fails(1, &["send", "tallies", "count", "7"]);
     let records = it.log(&["--row", "counters/a"]);
     let changes = records
         .iter()
@@ -132,19 +136,19 @@ async fn log_explains_a_row() {
     assert_eq!(it.log(&["--since", &index, "--until", &index]), [records[1].clone()]);
     assert_eq!(
         it.line
-            .ok(&["get", "counter", "counters", "a", "--as-of", &index])
+            .ok(&["get", "tallies", "counters", "a", "--as-of", &index])
             .trim(),
         "11"
     );
     assert_eq!(
-        it.line.ok(&["scan", "counter", "counters", "--as-of", &index]).trim(),
+        it.line.ok(&["scan", "tallies", "counters", "--as-of", &index]).trim(),
         "a\t11"
     );
     assert_eq!(
         it.line
             .ok(&[
                 "scan",
-                "counter",
+                "tallies",
                 "counters",
                 "--count",
                 "--as-of",
@@ -156,17 +160,17 @@ async fn log_explains_a_row() {
     it.line.error(
         1,
         "row_not_found",
-        &["get", "counter", "counters", "b", "--as-of", &index],
+        &["get", "tallies", "counters", "b", "--as-of", &index],
     );
 
-    it.line.ok(&["app", "remove", "counter"]);
-    it.line.ok(&["app", "purge", "counter", "--permanent"]);
+    it.line.ok(&["app", "remove", "tallies"]);
+    it.line.ok(&["app", "purge", "tallies", "--permanent"]);
     it.line.ok(&["app", "install", counter(1, 1).path().to_str().unwrap()]);
     assert_eq!(it.log(&[]).len(), 0);
     it.line.error(
         1,
         "unknown_application",
-        &["get", "counter", "counters", "a", "--as-of", &index],
+        &["get", "tallies", "counters", "a", "--as-of", &index],
     );
 }
 
@@ -246,6 +250,6 @@ async fn compensations_are_sent_once() {
     );
     assert_eq!([it.value("a"), it.value("b")], [5, 3]);
     assert_eq!(it.plan(0, &[])["rows"], json!([]));
-    let keyed = ["send", "counter", "count", "\"a\"", "--idempotency-key", "order \"1\""];
+    let keyed = ["send", "tallies", "count", "\"a\"", "--idempotency-key", "order \"1\""];
     assert_eq!(it.line.json(&keyed), it.line.json(&keyed));
 }
