@@ -18,7 +18,7 @@ use crate::state::effects::Effects;
 use crate::{Machine, Offset, StateError, StateRead};
 
 impl Machine {
-    /// Returns the observer, and creates it if there is none. Only a replay may call this.
+    /// Returns the observer, which is created on first use. Only a replay may call this.
     pub fn observer(&mut self) -> &mut Observer {
         (self.rehearsing, self.watches_writes) = (true, true);
         self.observer.get_or_insert_default()

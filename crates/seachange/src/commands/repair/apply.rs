@@ -239,7 +239,7 @@ impl Applying<'_> {
             if let Ok(Some(has_more)) = written {
                 return Ok(has_more);
             }
-            // The hold also ends by itself.
+            // The hold also ends automatically.
             self.admin.release_repair_hold(&self.plan.application).await.ok();
             written?;
             self.environment.sleep(HOLD).await;

@@ -35,7 +35,7 @@ pub(super) struct Plan {
     pub index: u64,
     /// The entries with a command that the fixed code would not have applied.
     pub refused: BTreeSet<u64>,
-    /// Those of `refused` that the operator has accepted.
+    /// The entries of `refused` that the operator has accepted.
     pub accepted: BTreeSet<u64>,
     pub rows: Vec<PlannedRow>,
     pub irreversible: Irreversible,
@@ -59,7 +59,7 @@ pub(super) struct PlannedRow {
     pub differences: Differences,
 }
 
-/// The effects that a repair cannot take back. The counts are numbers of commands.
+/// The effects that a repair cannot undo. The counts are numbers of commands.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Irreversible {

@@ -153,7 +153,7 @@ impl Arguments {
         );
         lines.extend((rows > SHOWN_MAX).then(|| format!("  and {} more", rows - SHOWN_MAX)));
         lines.push(format!(
-            "commands with effects that a repair cannot take back: replies {}, events {}, calls {}, timers {}",
+            "commands with effects that a repair cannot undo: replies {}, events {}, calls {}, timers {}",
             kept.replies, kept.events, kept.calls, kept.timers
         ));
         lines.push(format!("the plan is in {}", self.out.display()));
