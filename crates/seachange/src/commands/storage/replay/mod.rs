@@ -139,7 +139,7 @@ fn table(text: &str) -> Result<Table, String> {
 
 /// The totals of a replay.
 #[derive(Default)]
-struct Tally {
+pub(crate) struct Tally {
     entries: u64,
     commands: u64,
     refused: u64,

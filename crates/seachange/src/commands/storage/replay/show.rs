@@ -192,13 +192,7 @@ impl Printer {
     }
 
     /// Prints the final summary.
-    pub(super) fn end(
-        &self,
-        tally: &Tally,
-        replay: &Replay,
-        not_reached: Option<Index>,
-        seconds: f64,
-    ) -> anyhow::Result<()> {
+    pub fn end(&self, tally: &Tally, replay: &Replay, not_reached: Option<Index>, seconds: f64) -> anyhow::Result<()> {
         let per_second = tally.commands as f64 / seconds.max(f64::MIN_POSITIVE);
         if self.json {
             return output::json(&json!({
