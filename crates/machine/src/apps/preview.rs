@@ -265,7 +265,8 @@ fn describe_finalization(
         return what.to_owned();
     }
     let (new, tables) = (plan.manifest.version, Vec::from_iter(tables).join(", "));
-    let report = if catalog.has(Feature::Remainders) && !safeguards.skip_scan && steps.is_empty() {
+    let counts_steps = steps.is_empty() || catalog.has(Feature::StepDiscards);
+    let report = if catalog.has(Feature::Remainders) && !safeguards.skip_scan && counts_steps {
         "and are reported afterwards"
     } else {
         "and may not be counted"

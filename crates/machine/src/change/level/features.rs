@@ -258,6 +258,10 @@ features! {
     ProducedBytes 5 "retention.bytes of a compacted topic counts uncompressed bytes, and so deletes earlier than Kafka";
     /// Consumer groups can use the protocol of KIP-848.
     ConsumerProtocol 5 "Kafka consumers cannot use group.protocol=consumer (KIP-848)";
+    /// A row that repeats the name of a moved field cannot be moved.
+    RepeatedFields 5 "if a document repeats the name of a moved field, the move drops all values but the first";
+    /// An upgrade that is finalized at its switch counts the values that its steps discard.
+    StepDiscards 5 "`app upgrade --finalize` does not count the values that a step discards";
 }
 
 #[cfg(test)]

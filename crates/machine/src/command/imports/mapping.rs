@@ -147,6 +147,11 @@ impl Imports<'_> {
         if let Some(field) = dropped.filter(|_| !table.may_omit_fields) {
             return Err(name.invalid(format!("no move copies its field {field}")));
         }
+        if self.tables.catalog.has(Feature::RepeatedFields)
+            && let Some(reason) = one.direction.ambiguity(&document)
+        {
+            return Err(name.invalid(reason));
+        }
         let mut patch = program.and_then(|program| patch_of(mapping, one, program, &row.key));
         if let Some(patch) = patch.as_mut().filter(|_| self.tables.catalog.has(Feature::Remainders)) {
             // Without a main part, nothing else would carry a change of the expiry time back.

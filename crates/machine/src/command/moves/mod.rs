@@ -28,7 +28,8 @@ use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::tables::model::moves::links::{self, Pair};
 use crate::tables::model::remainders::rows::Source;
 use crate::{
-    Cause, Failure, Misuse, Row, RowViolation, RunningMoves, Shape, TableId, TransformFailure, Unconverted, limits,
+    Cause, Failure, Feature, Misuse, Row, RowViolation, RunningMoves, Shape, TableId, TransformFailure, Unconverted,
+    limits,
 };
 
 /// The progress of the moves within one set of writes.
@@ -384,7 +385,7 @@ impl<'c, 'a> Moves<'c, 'a> {
         Ok(())
     }
 
-    /// Rejects a document with a field that no move lists, unless the field is retained as a remainder.
+    /// Rejects a document with a repeated field, or with a field that no move lists, unless it is retained as a remainder.
     fn require_listed_fields(
         &self,
         directed: DirectedMove<'a>,
@@ -393,6 +394,11 @@ impl<'c, 'a> Moves<'c, 'a> {
     ) -> Result<(), Misuse> {
         if directed.back && move_groups::group_store(self.buffer, directed).is_some() {
             return Ok(());
+        }
+        if let Some(document) = document.filter(|_| self.tables.catalog.has(Feature::RepeatedFields))
+            && let Some(reason) = directed.direction().ambiguity(document)
+        {
+            return Err(directed.failed_with(key, reason));
         }
         let dropped = directed.moving.dropped_field(directed.number, directed.back, document);
         let Some(field) = dropped.map_err(|reason| directed.failed_with(key, reason.to_string()))? else {

@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::Discards;
 use crate::command::buffer::RowId;
 use crate::command::tables::Tables;
 use crate::command::write_path::WritePath;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::RowBatch;
+use crate::tables::model::steps::spec::Layout;
 use crate::{Feature, Misuse, Stop, TableId, truncate_middle};
 
 // These values determine replicated state. Changing one requires a new level.
@@ -20,19 +23,20 @@ const FIELDS_MAX: usize = 50;
 const POINTER_BYTES_MAX: usize = 200;
 
 impl Machine {
-    /// Counts the discarded values in a batch of one of the active version's tables.
+    /// Counts the discarded values in a batch of one of the active version's tables. Returns the key after which
+    /// the count continues, if it does. Only a step's rows can cost enough to end it within the batch.
     pub(crate) fn count_discards(
         &mut self,
         name: &str,
         id: TableId,
         batch: &RowBatch,
         world: &mut World<'_>,
-    ) -> Result<(), Stop> {
+    ) -> Result<Option<Bytes>, Stop> {
         let catalog = self.catalog.clone();
         let mut upcoming = catalog.upcoming_changes(name);
         let upcoming = upcoming.find(|(.., it)| it.finalize && catalog.has(Feature::Remainders));
         let Some(((change, _, upgrade), tables)) = upcoming.zip(Tables::of(&catalog, name)) else {
-            return Ok(());
+            return Ok(None);
         };
         let known = catalog.discards.get(name).filter(|it| it.change == change);
         let is_due = |table: &&str| {
@@ -41,15 +45,25 @@ impl Machine {
                 .is_none_or(|it| it.examined < ROWS_MAX)
         };
         let Some(table) = tables.name(id).filter(is_due) else {
-            return Ok(());
+            return Ok(None);
         };
         let mut all = known.map_or_else(BTreeMap::new, |it| it.tables.clone());
         let counts = all.entry(table.to_owned()).or_default();
         let (time, index) = (self.position.time, self.position.applied);
         let mut path = WritePath::read_only(&tables, &*world.txn, world.converter, time, index);
-        let mut rows = batch.rows.iter();
-        for (key, row) in rows.by_ref().take((ROWS_MAX - counts.examined) as usize) {
-            let lost = path.values_lost_in(upgrade.to, RowId::new(table, id, key), row, &mut counts.is_estimate);
+        let has_step = catalog.has(Feature::StepDiscards)
+            && catalog.open_steps(name).any(|it| it.name_in(Layout::Old, id).is_some());
+        let (mut rows, mut last, mut group) = (batch.rows.iter(), None, Default::default());
+        while counts.examined < ROWS_MAX
+            && (!has_step || path.steps().may_convert_more())
+            && let Some((key, row)) = rows.next()
+        {
+            last = Some(key.clone());
+            let lost = if has_step {
+                path.steps().values_only_in_old_layout(id, key, &mut group)
+            } else {
+                path.values_lost_in(upgrade.to, RowId::new(table, id, key), row, &mut counts.is_estimate)
+            };
             // A row that cannot be converted blocks the switch instead.
             let lost = match lost {
                 Err(Misuse::Stop(stop)) => return Err(stop),
@@ -65,9 +79,10 @@ impl Machine {
             }
         }
         counts.is_complete = !batch.more && rows.len() == 0;
+        let continues = !counts.is_complete && counts.examined < ROWS_MAX;
         world.converter.end_entry();
         let discards = Discards { change, tables: all };
         self.catalog_mut().discards.insert(name.to_owned(), discards);
-        Ok(())
+        Ok(last.filter(|_| continues))
     }
 }

@@ -13,7 +13,7 @@ use crate::tables::model::steps::ledger::GroupKey;
 use crate::tables::model::steps::remainder::StepRemainder;
 use crate::tables::model::steps::spec::Layout;
 use crate::{
-    BlockerKind, BoundStep, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingStep, RunningSteps,
+    BlockerKind, BoundStep, Catalog, ChangeId, Decision, Feature, FillTable, Index, Misuse, PendingStep, RunningSteps,
     StateError, StateRead, StepStatus, Stop, TableId, limits,
 };
 
@@ -21,7 +21,20 @@ impl Catalog {
     /// Returns the steps to which the application's next batch belongs.
     #[must_use]
     pub fn backfilled_steps(&self, name: &str) -> Option<&RunningSteps> {
-        self.open_steps(name).find(|it| !it.paused && !it.is_current())
+        self.open_steps(name)
+            .find(|it| !it.paused && (!it.is_current() || self.uncounted_table(it).is_some()))
+    }
+
+    /// Returns the old table whose discarded values are counted next, if the upgrade is finalized at its switch. These
+    /// scans follow all others, because `down` can look up any converted row.
+    fn uncounted_table(&self, running: &RunningSteps) -> Option<TableId> {
+        let is_due = self.has(Feature::StepDiscards)
+            && !running.switched
+            && self.upgrade(running.change).is_some_and(|it| it.finalize)
+            && running.steps.iter().all(|it| it.bound.spec.action.is_none())
+            && !pending_steps(running, running.change).any(|it| is_blocking(running, &it));
+        let counted = usize::try_from(running.scan).ok()?.checked_sub(running.scans().count());
+        Some(running.converted(Layout::Old).nth(counted.filter(|_| is_due)?)?.1)
     }
 }
 
@@ -51,12 +64,20 @@ pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> 
     });
     detached
         .chain(of_change(catalog, change))
-        .flat_map(|running| blockers_of(running, change))
+        .flat_map(|running| {
+            let is_counting = catalog.uncounted_table(running).is_some();
+            pending_steps(running, change).filter(move |it| is_counting || is_blocking(running, it))
+        })
+        .map(|pending| BlockerKind::Step { pending })
         .collect()
 }
 
-fn blockers_of(running: &RunningSteps, change: ChangeId) -> Vec<BlockerKind> {
-    let pending = running.steps.iter().map(|step| {
+fn is_blocking(running: &RunningSteps, step: &PendingStep) -> bool {
+    running.done.is_none() || step.status.queued > 0 || step.has_violations()
+}
+
+fn pending_steps(running: &RunningSteps, change: ChangeId) -> impl Iterator<Item = PendingStep> {
+    running.steps.iter().map(move |step| {
         let mut status = step.status.clone();
         // Until then, a group can fail because a row that it looks up has not been converted.
         if running.done.is_none() {
@@ -72,9 +93,7 @@ fn blockers_of(running: &RunningSteps, change: ChangeId) -> Vec<BlockerKind> {
             paused,
             status,
         }
-    });
-    let blocking = pending.filter(|it| running.done.is_none() || it.status.queued > 0 || it.has_violations());
-    blocking.map(|pending| BlockerKind::Step { pending }).collect()
+    })
 }
 
 pub(crate) fn waits_for_approval(catalog: &Catalog, change: ChangeId) -> bool {
@@ -164,6 +183,22 @@ impl Machine {
         }
     }
 
+    fn count_step_discards(
+        &mut self,
+        fill: &FillTable,
+        (table, ledger): (TableId, TableId),
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let batch = next_rows(&*world.txn, table, &fill.after, fill.rows)?;
+        let last = self.count_discards(&fill.application, table, &batch, world)?;
+        let mut open = self.catalog_mut().open_steps_mut(&fill.application);
+        if let Some(running) = open.find(|it| it.ledger == ledger) {
+            running.scan += u64::from(last.is_none());
+            running.reached = last.unwrap_or_default();
+        }
+        Ok(())
+    }
+
     /// Applies a batch that [`next_batch`] has returned.
     pub(crate) fn fill_steps(
         &mut self,
@@ -172,6 +207,10 @@ impl Machine {
         (tables, running): (&Tables<'_>, &RunningSteps),
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
+        if let Some(table) = self.catalog.uncounted_table(running) {
+            self.count_step_discards(fill, (table, running.ledger), world)?;
+            return Ok(Decision::Done { index });
+        }
         let (batch, time) = (
             self.next_step_rows((tables, running), &*world.txn, fill.rows)?,
             self.position.time,

@@ -100,7 +100,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "split",
-        features: &[Feature::PartialRows, Feature::AppliedSteps],
+        features: &[Feature::PartialRows, Feature::AppliedSteps, Feature::RepeatedFields],
         run: |cluster| Box::pin(split(cluster)),
     },
     Step {
@@ -211,6 +211,7 @@ const STEPS: &[Step] = &[
             Feature::RegroupedRows,
             Feature::GroupLimitErrors,
             Feature::PreviousSchemas,
+            Feature::StepDiscards,
         ],
         run: |cluster| Box::pin(open_migration(cluster)),
     },

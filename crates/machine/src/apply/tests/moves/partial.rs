@@ -132,3 +132,22 @@ fn level_raise_finds_earlier_partial_rows() {
         assert_eq!(run.step(change, Step::Revert), outcome);
     }
 }
+
+#[test]
+fn repeated_field_blocks_the_switch() {
+    for (level, failed) in [(4, 0), (5, 1)] {
+        let mut run = Run::with_notes_at(
+            Level(level),
+            &[("a", r#"{"color":"red","color":"blue"}"#), ("b", WHOLE)],
+        );
+        let change = run.plan_moves(&["notes", "colors"], split_by_fields(), false);
+        while run.move_rows(10) {}
+        assert_eq!(
+            blocking_moves(&run, change).iter().map(|it| it.failed).sum::<u64>(),
+            failed
+        );
+        run.notes.act = Some(|context| context.put("notes", b"a", WHOLE.as_bytes()));
+        run.outcome("put", "");
+        assert_eq!(run.step(change, Step::Switch), "done");
+    }
+}

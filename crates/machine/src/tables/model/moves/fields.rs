@@ -55,6 +55,25 @@ pub(super) fn first_not_taken(
     first_remaining(document, taken, left_out)
 }
 
+/// Returns the first of `fields` that `document` has twice, or whose enclosing object it has twice.
+pub(super) fn first_repeated<'f>(document: &[u8], fields: &'f [String]) -> Option<&'f str> {
+    let is_repeated = |pointer: &&str| {
+        let mut object = document.trim_ascii();
+        for name in pointer.split('/').skip(1).map(json::unescaped) {
+            if !object.starts_with(b"{") {
+                break;
+            }
+            let mut members = Items::of(object).filter(|member| member.is_named(&name));
+            match (members.next(), members.next()) {
+                (Some(only), None) => object = only.value,
+                (first, _) => return first.is_some(),
+            }
+        }
+        false
+    };
+    fields.iter().map(String::as_str).find(is_repeated)
+}
+
 fn first_remaining(
     document: &[u8],
     taken: &[&str],
@@ -206,6 +225,20 @@ mod tests {
             assert_eq!(rest.as_deref(), Ok(r#"{"d":3}"#), "{fields:?}");
             let scalar = built(Some(r#"{"a":1}"#), None, &fields);
             assert_eq!(scalar.as_deref(), Ok(r#"{"a":1}"#), "{fields:?}");
+        }
+    }
+
+    #[test]
+    fn only_repeats_on_the_path_count() {
+        for (document, is_repeated) in [
+            (r#"{"a":{"b":1,"\u0062":2}}"#, true),
+            (r#" {"a":{"b":1},"a":3}"#, true),
+            (r#"{"a":{"b":{"c":1,"c":2},"c":1,"c":2},"b":1,"b":2}"#, false),
+            (r#"{"a":["b","b"]}"#, false),
+            ("{", false),
+        ] {
+            let found = first_repeated(document.as_bytes(), &["/a/b".to_owned()]).is_some();
+            assert_eq!(found, is_repeated, "{document}");
         }
     }
 

@@ -12,7 +12,7 @@ use super::indexes::describe_rows;
 use super::indexes::listing::ViolationDelta;
 use crate::manifest::Error;
 use crate::{ChangeId, Digest, Manifest, RowViolation, Shape, TableId, TimeMs, Version, limits, record, variants};
-use fields::{NotAnObject, first_not_taken};
+use fields::{NotAnObject, first_not_taken, first_repeated};
 
 /// The state of an application's moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -410,6 +410,14 @@ variants!(MoveProgram {
 impl Direction {
     fn programs(&self) -> impl Iterator<Item = &MoveProgram> {
         self.key.iter().chain(&self.document)
+    }
+
+    /// Returns the reason why a document cannot be moved, if it repeats a listed field. Only one value could be copied.
+    pub(crate) fn ambiguity(&self, document: &[u8]) -> Option<String> {
+        let Some(MoveProgram::Pick { fields }) = &self.document else {
+            return None;
+        };
+        first_repeated(document, fields).map(|field| format!("it has the field {field} more than once"))
     }
 }
 

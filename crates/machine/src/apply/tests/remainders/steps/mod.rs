@@ -127,6 +127,20 @@ fn dangling_reference_is_removed_after_approval() {
 }
 
 #[test]
+fn immediate_finalization_counts_discarded_values() {
+    let mut shop = shop();
+    shop.add_orders(4);
+    shop.upgrade(&Layout {
+        finalize: true,
+        ..layout()
+    });
+    let tables = &shop.catalog().discards["notes"].tables;
+    let counts = Vec::from_iter(tables.values().map(|it| (it.examined, it.values, it.is_complete)));
+    assert_eq!(counts, [(0, 0, true), (0, 0, true), (5, 5, true), (1, 0, true)]);
+    assert_eq!(tables["orders"].fields, [("/note".into(), 5)].into());
+}
+
+#[test]
 fn exceeded_limit_blocks_only_the_switch() {
     let lines = |count: usize, padding: usize| -> Value {
         let line = |it: usize| json!(["lines", format!("c/{it}"), {"parent": "c", "tag": it.to_string(), "padding": "p".repeat(padding)}]);
