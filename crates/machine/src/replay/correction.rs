@@ -10,13 +10,17 @@ use bytes::Bytes;
 
 use super::model::{Corrected, Correction, RowChange};
 use super::overlay::Overlaid;
+use crate::apps::conversion::convert_row;
 use crate::calls::model::rows::CALL_TABLE;
 use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::repair::RepairRange;
 use crate::state::effects::Writes;
 use crate::tables::model::timers::{self, TIMER_TABLE};
-use crate::{Applications, Catalog, EXPIRY, Index, Machine, Misuse, Row, StateError, StateRead, TableId, TimeMs};
+use crate::{
+    Applications, Catalog, ConvertRows, EXPIRY, Index, Machine, Misuse, Row, StateError, StateRead, TableId, TimeMs,
+    World,
+};
 
 /// The memory of a row in the overlay, without its key and document.
 const OVERLAY_ROW_BYTES: usize = 160;
@@ -193,6 +197,42 @@ impl Correction {
 }
 
 impl Machine {
+    /// Converts a table's correct rows once its stored rows are converted, because a later version may not read their shape.
+    pub(crate) fn convert_correct_rows(
+        &mut self,
+        convert: &ConvertRows,
+        (id, origin): (TableId, &WriteOrigin<'_>),
+        tables: &Tables<'_>,
+        world: &mut World<'_>,
+    ) {
+        let Some(correction) = self.observer.as_mut().and_then(|it| it.correction.as_mut()) else {
+            return;
+        };
+        let keys = Vec::from_iter(
+            correction
+                .overlay
+                .get(&id)
+                .into_iter()
+                .flat_map(|it| it.keys().cloned()),
+        );
+        for key in keys {
+            let (overlay, stored) = (&correction.overlay, &*world.txn as &dyn StateRead);
+            let Some(row) = overlay.get(&id).and_then(|rows| rows.get(&key)?.clone()) else {
+                continue;
+            };
+            let state = Overlaid { overlay, stored };
+            let path = WritePath::new(origin, tables, &state, world.converter, self.position.time);
+            let settled = convert_row(path, id, convert, (key.clone(), row)).and_then(|writes| {
+                let settled = correction.settle(&Writes::default(), &writes, tables, stored);
+                settled.map_err(|error| Misuse::Stop(error.into()))
+            });
+            world.converter.end_entry();
+            if let Err(error) = settled {
+                return correction.stop(origin.index, unreadable(&convert.table, &key, error));
+            }
+        }
+    }
+
     /// Returns the current and the correct value of each wrong row, as the active version reads them.
     ///
     /// # Errors

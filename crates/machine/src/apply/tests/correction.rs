@@ -107,6 +107,20 @@ fn expired_row_is_not_recreated() {
 }
 
 #[test]
+fn correct_rows_follow_a_conversion() {
+    let mut it = Incident::new();
+    it.command(|it| it.put("notes", b"a", b"1"), |it| it.put("notes", b"a", b"2"));
+    it.run.notes.act = None;
+    let change = it.run.switched(2, 2, &[1]);
+    assert_eq!(it.run.step(change, Step::Finalize), "done");
+    while let Some(batch) = next_batch(it.run.machine.catalog(), "notes", 10) {
+        it.run.control(Body::ConvertRows(batch));
+    }
+    it.run.switched(3, 2, &[1]);
+    assert_eq!(it.corrected(), [("a".into(), Some("2/2".into()), None)]);
+}
+
+#[test]
 fn wrong_timer_is_listed() {
     let mut it = Incident::new();
     const TIMER: &[u8] = br#"{"at_ms":9000,"command":"put"}"#;

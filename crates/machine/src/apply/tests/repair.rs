@@ -109,3 +109,16 @@ fn hold_survives_a_restart() {
     run.outcome("put", "c new");
     assert_eq!(write(&mut run, index, "notes"), Err("repair_outdated"));
 }
+
+#[test]
+fn recovery_ends_a_hold() {
+    let (mut run, index) = held();
+    run.control(Body::Recover(Recover {
+        survivor: NodeId(1),
+        dead: [NodeId(2)].into(),
+        held: index,
+        committed: index,
+        reason: String::new(),
+    }));
+    assert_eq!(write(&mut run, index, "notes"), Err("repair_outdated"));
+}

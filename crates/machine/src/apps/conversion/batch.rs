@@ -8,6 +8,7 @@ use crate::command::tables::Tables;
 use crate::command::write_path::{WriteCause, WriteOrigin, WritePath};
 use crate::log::codec::Codec;
 use crate::state::digested_rows::replace_row;
+use crate::state::effects::Writes;
 use crate::state::machine::{Machine, World};
 use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, Stop, TableId, limits, refused};
 
@@ -75,10 +76,29 @@ impl Machine {
         }
         self.catalog_mut().forget_ended_scans();
         if !more {
+            self.convert_correct_rows(convert, (id, &origin), &tables, world);
             self.remove_idle_stores(name, &*world.txn)?;
         }
         Ok(Decision::Done { index })
     }
+}
+
+/// Returns the writes that convert one row.
+pub(crate) fn convert_row(
+    mut path: WritePath<'_>,
+    id: TableId,
+    convert: &ConvertRows,
+    row: (Bytes, Row),
+) -> Result<Writes, Misuse> {
+    let mut converted = convert_batch(&mut path, id, convert, vec![row]).map_err(Misuse::Stop)?;
+    if let Some((_, failure)) = converted.failed.pop() {
+        return Err(Misuse::Failed(failure));
+    }
+    let mut writes = path.finish_batch().map_err(Misuse::Stop)?.effects.writes;
+    for (key, row) in converted.rows {
+        writes.insert(id, &key, Some(row));
+    }
+    Ok(writes)
 }
 
 /// Converts those rows that are not in the target shape yet. Updates their index entries, which another version's converter

@@ -7,6 +7,7 @@ mod batch;
 
 use std::collections::BTreeMap;
 
+pub(crate) use self::batch::convert_row;
 use crate::manifest::TableSpec;
 use crate::{
     ApplicationVersion, Catalog, ControlConversion, Conversion, Conversions, ConvertRows, Decision, Feature, Index,
