@@ -6,7 +6,7 @@ pub(crate) mod model;
 use crate::log::codec::Codec;
 use crate::manifest::{DOCUMENTS, is_name};
 use crate::topology::LEADER_ZONES;
-use crate::{Body, Catalog, Decision, Feature, Index, Machine, Setting, refused};
+use crate::{Body, Catalog, Decision, Feature, Index, Machine, Setting, Takeover, refused};
 pub use model::{BYTES_MAX, DECLARATION_BYTES_MAX, ObjectKind, Record, RecordKey, RecordObject, Records, UNNAMED};
 
 /// The first byte of the records in a takeover. It keeps a target below level 5 from decoding them as its access state.
@@ -115,14 +115,28 @@ impl Machine {
 
     /// Imports the result of [`Catalog::export_records`]. Without a record, an object is never pruned, so an undecodable
     /// value is ignored.
-    pub(crate) fn adopt_records(&mut self, value: &[u8], returns: bool) {
+    pub(crate) fn adopt_records(&mut self, value: &[u8], takeover: &Takeover) {
         let records = value.strip_prefix(&[TRANSFER_TAG]).map(Records::from_bytes);
         let Some(Ok(mut records)) = records.filter(|_| self.catalog.has(Feature::Projects)) else {
             return;
         };
-        // A topic that was not copied is another topic, even if it has the same name.
-        let copies = &self.catalog.topic_copies.topics;
-        records.retain(|key, _| key.kind != ObjectKind::Topic || returns || copies.contains_key(&key.name));
+        // An object that was not copied is another one, even if it has the same name.
+        let plans = || {
+            self.catalog
+                .migrations_from(takeover.plan.cluster)
+                .map(|(.., it)| &it.plan)
+        };
+        let collections = || {
+            plans()
+                .filter(|it| it.application == DOCUMENTS)
+                .flat_map(|it| &it.tables)
+        };
+        records.retain(|RecordKey { kind, name, .. }, _| match kind {
+            _ if takeover.is_reverse() => true,
+            ObjectKind::Topic => self.catalog.topic_copies.topics.contains_key(name),
+            ObjectKind::Collection => collections().any(|it| it.from == *name && it.to == *name),
+            ObjectKind::Role | ObjectKind::Setting | ObjectKind::Application => true,
+        });
         self.catalog_mut().projects.extend(records);
     }
 }

@@ -372,7 +372,7 @@ impl Machine {
                     self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
                 }
                 _ if row.key == UNCHANGED_SESSIONS => self.adopt_session_copies(unchanged_sessions(row), world)?,
-                _ if row.key == PROJECTS => self.adopt_records(&row.value, returns),
+                _ if row.key == PROJECTS => self.adopt_records(&row.value, takeover),
                 _ if row.key.starts_with(COMMANDS) => self.adopt_commands(&row.key[COMMANDS.len()..], &row.value),
                 Some((&SESSION, rest)) if rest.len() > size_of::<SessionId>() => self.adopt_ownership(row),
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),

@@ -89,6 +89,25 @@ fn project_records_follow_their_objects() {
 }
 
 #[test]
+fn uncopied_collection_adopts_no_record() {
+    use crate::apply::tests::projects::record;
+    let [mut blue, mut green] = [BLUE, GREEN].map(|cluster| {
+        let mut run = Run::of(cluster, LEVEL_MAX);
+        let mut manifest = Run::manifest(1, 1, &[]);
+        (manifest.application, manifest.streams) = (crate::manifest::DOCUMENTS.into(), Vec::new());
+        let Decision::Planned(change) = run.plan_manifest(manifest) else {
+            panic!("the plan was refused");
+        };
+        (1..=2).for_each(|node| _ = run.ready(node, change));
+        assert_eq!(run.step(change, Step::Switch), "done");
+        run
+    });
+    done(blue.control(record("shop", ObjectKind::Collection, "notes", Some("{}")))).unwrap();
+    switch(&mut blue, &mut green);
+    assert_eq!(green.project_records(), "");
+}
+
+#[test]
 fn takeover_adopts_acls_from_level_4() {
     for (level, is_adopted) in [(3, false), (4, true)] {
         let (mut blue, mut green) = (Run::of(BLUE, Level(4)), Run::of(GREEN, Level(level)));
