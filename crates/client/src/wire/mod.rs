@@ -10,6 +10,7 @@ mod compat;
 pub mod frames;
 pub mod limits;
 mod problem;
+mod toml_text;
 pub mod v1;
 
 pub use code::{Code, Retry};

@@ -61,7 +61,7 @@ impl Manifest {
     /// # Errors
     /// Returns an error with the line number and reason if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
-        toml::from_str(text).or_else(|error| {
+        crate::wire::toml_text::parse(text).or_else(|error| {
             let mut complete = AppManifest::from_toml(text)?.without_row_schemas();
             complete.migrations.take_if(|it| it.is_empty());
             let manifest = Manifest::from(complete.clone());

@@ -100,12 +100,12 @@ impl AppManifest {
         }
     }
 
-    /// Parses `manifest.toml`.
+    /// Parses `manifest.toml`. Dates and times become strings in the format of RFC 3339.
     ///
     /// # Errors
     /// Returns an error with the line number and reason if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<Self, ManifestError> {
-        toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
+        crate::wire::toml_text::parse(text).map_err(|error| ManifestError(error.to_string()))
     }
 
     /// Returns the manifest without the schemas of its tables.
@@ -433,6 +433,15 @@ fn is_one(number: &u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dates_become_strings() {
+        let text = "application = 'a'\nversion = 1\n[config]\na = [{ day = 2027-01-05 }, 2027-01-05 07:30:00Z]\n";
+        let expected = serde_json::json!([{"day": "2027-01-05"}, "2027-01-05T07:30:00Z"]);
+        assert_eq!(AppManifest::from_toml(text).unwrap().config["a"], expected);
+        let error = AppManifest::from_toml(&text.replace("= 1", "= 'x'")).unwrap_err();
+        assert!(error.to_string().contains("line 2"), "{error}");
+    }
 
     #[test]
     fn toml_and_json_are_equivalent() {
