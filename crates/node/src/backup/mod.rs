@@ -1,7 +1,7 @@
 //! Continuous backup to object storage, and point-in-time restore.
 //!
 //! Objects never change, and the bucket decides nothing: an index and a term identify a whole prefix of the log, so any
-//! node may upload the entries that it has applied, without a lock. docs/reference/on-disk-formats.md has the layout.
+//! node may upload the entries that it has applied, without a lock. docs/development/file-layouts.md has the layout.
 
 pub(crate) mod audit_task;
 mod bucket;

@@ -89,7 +89,8 @@ impl Origin {
     /// Returns whether a replay can write without bringing the node close to rejecting writes. Blocks.
     pub fn has_space(&self) -> bool {
         let Owner::Node(node) = &self.owner else { return true };
-        let margin = (node.disk_space.reserved() / 2).max(4 * self.memory_bytes as u64);
+        // An urgent compaction of the replay may use half of this.
+        let margin = node.disk_space.reserved().max(4 * self.memory_bytes as u64);
         node.lifecycle.free_bytes() >= node.disk_space.reserved().saturating_add(margin)
     }
 
