@@ -64,6 +64,14 @@ async fn new_migration_waits_for_a_restart() {
     std::fs::write(&manifest, std::fs::read_to_string(&manifest).unwrap() + migration).unwrap();
     watching.until_error("20270105120000_draft");
     watching.kill();
+
+    let drafted = std::fs::read_to_string(&manifest).unwrap();
+    std::fs::write(&manifest, drafted.replace(migration, "")).unwrap();
+    let mut watching = line.follow(&["app", "dev", path, "--build", "grep -q _draft manifest.toml"]);
+    watching.until_error("Fix the error");
+    std::fs::write(&manifest, drafted).unwrap();
+    watching.until_error("20270105120000_draft");
+    watching.kill();
     assert_eq!(line.json(&["app", "show", "ledger"])["in_force"], 1);
     assert_mentions(&line.ok(&["app", "dev", path, "--once"]), &["as version 2"]);
     assert_mentions(&line.ok(&["app", "show", "ledger"]), &["20270105120000_draft"]);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use client::Admin;
-use client::wire::{ChangeRecord, Stage};
+use client::wire::{AppManifest, ChangeRecord, Stage};
 use environment::Environment;
 
 use crate::cli::exit::{CliError, Exit};
@@ -79,8 +79,8 @@ impl Deployment<'_> {
 }
 
 /// Fails if a build adds a migration, whose author has probably not finished it.
-pub(super) fn refuse_new_migration(deployed: &Package, built: &Package) -> Result<(), CliError> {
-    let is_known = |name: &String| deployed.manifest.migrations.iter().flatten().any(|it| it.name == *name);
+pub(super) fn refuse_new_migration(first: &AppManifest, built: &Package) -> Result<(), CliError> {
+    let is_known = |name: &String| first.migrations.iter().flatten().any(|it| it.name == *name);
     let mut names = built.manifest.migrations.iter().flatten().map(|it| &it.name);
     let Some(name) = names.find(|name| !is_known(name)) else {
         return Ok(());

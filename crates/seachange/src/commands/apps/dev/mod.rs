@@ -76,6 +76,8 @@ struct Session<'a> {
     deployment: Deployment<'a>,
     log: HandlerLog,
     client: Option<Destination>,
+    /// The manifest at the first build, even if that has failed. Only its migrations may run.
+    first: Option<AppManifest>,
     /// The last build that became active, and the version number that it was given.
     deployed: Option<(Package, u32)>,
     /// Whether a later build may have left its change open. That change could still switch, so the next build replaces it.
@@ -164,6 +166,7 @@ impl Arguments {
             deployment,
             log,
             client,
+            first: None,
             deployed: None,
             is_unfinished: false,
         };
@@ -198,10 +201,13 @@ impl Arguments {
         sources::scan(&self.directory, &generated, known)
     }
 
+    fn manifest(&self) -> Option<AppManifest> {
+        ManifestFile::read(&self.directory).and_then(|file| file.parse()).ok()
+    }
+
     /// Marks the build's own outputs in the source directory as seen, so that they do not trigger another build.
     fn ignore_build_outputs(&self, seen: &mut Sources) {
-        let manifest = ManifestFile::read(&self.directory).and_then(|file| file.parse());
-        let module = manifest.ok().and_then(|manifest| manifest.module);
+        let module = self.manifest().and_then(|manifest| manifest.module);
         let language = Language::detect(&self.directory);
         if self.build.is_none() && language.is_none() {
             return;
@@ -236,17 +242,20 @@ impl Arguments {
 
     /// Builds the application, and deploys it unless it is identical to the package that was deployed last.
     async fn build_and_deploy(&self, session: &mut Session<'_>) -> anyhow::Result<()> {
-        self.build()?;
+        let result = self.build();
+        session.first = session.first.take().or_else(|| self.manifest());
+        result?;
         let built = Package::read(&self.directory, false)?;
-        if let Some((deployed, version)) = &session.deployed {
-            if *deployed == built && !session.is_unfinished {
-                // The schemas of replies are not part of the package.
-                let mut manifest = built.manifest;
-                manifest.version = *version;
-                return self.write_client(session, manifest);
-            }
-            refuse_new_migration(deployed, &built)?;
+        if let Some((deployed, version)) = &session.deployed
+            && *deployed == built
+            && !session.is_unfinished
+        {
+            // The schemas of replies are not part of the package.
+            let mut manifest = built.manifest;
+            manifest.version = *version;
+            return self.write_client(session, manifest);
         }
+        refuse_new_migration(session.first.as_ref().unwrap_or(&built.manifest), &built)?;
         let package = session.deployment.prepare(&built).await?;
         let (name, version) = (package.manifest.application.clone(), package.manifest.version);
         session.log.expect(&name, version);
