@@ -145,6 +145,21 @@ class Current(Node):
         self.open("-a")
         self.assertEqual(list(map(next, watches)), ["-a"] * 2)
 
+    def test_rejected_feed_uses_its_own_connection(self):
+        path = "/v1/streams/ledger.transfers?follow=true"
+        body = json.dumps({"feeds": [{"path": path}] * shared.FEEDS_MAX}).encode()
+        statuses = []
+        while 503 not in statuses:
+            request = urllib.request.Request(f"http://{self.at}/v1/feeds", body, {"content-type": "application/json"})
+            lines = self.enterContext(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request))
+            heads = (line["status"] for line in map(json.loads, lines) if "status" in line)
+            statuses = list(islice(heads, shared.FEEDS_MAX))
+            self.assertLessEqual(set(statuses), {200, 503})
+        watch = self.watch("-")
+        self.open("-a")
+        self.assertEqual(next(watch), "-a")
+        self.run_node("overloaded.test.mts")
+
     def test_repeated_responses_are_marked(self):
         repeats = []
         options = {"on_repeat": lambda: repeats.append(True)}

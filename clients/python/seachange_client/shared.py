@@ -13,6 +13,7 @@ import threading
 import time
 from http.client import HTTPMessage
 from typing import Any
+from weakref import WeakSet
 
 from . import wire
 from .addresses import Address
@@ -39,11 +40,18 @@ class SharedFeeds(Transport):
         self._feeds_process = os.getpid()
         self._groups: list[Group] = []
         self._unsupported_until: dict[Address, float] = {}
+        # The feeds that an overloaded node has rejected. Each of their retries would interrupt the others.
+        self._rejected: WeakSet[Resume] = WeakSet()
 
     def send(self, address: Address, request: Request, token: str | None, seconds: float) -> Response:
         started = time.monotonic()
         if request.resume is None or started < self._unsupported_until.get(address, 0):
             return super().send(address, request, token, seconds)
+        if request.resume in self._rejected:
+            response = super().send(address, request, token, seconds)
+            if response.status == 200:
+                self._rejected.discard(request.resume)
+            return response
         if self._feeds_process != os.getpid():
             # A forked process lacks the threads of its parent's groups.
             self._feeds_lock, self._groups, self._feeds_process = threading.RLock(), [], os.getpid()
@@ -56,6 +64,8 @@ class SharedFeeds(Transport):
             member = Member(group, request.resume, request.headers.get(VERSION_HEADER))
             group.join(member, seconds)
         if member.await_head(seconds):
+            if member.is_overloaded:
+                self._rejected.add(request.resume)
             return member
         if group.is_unsupported:
             self._unsupported_until[address] = time.monotonic() + UNSUPPORTED_SECONDS
@@ -177,6 +187,7 @@ class Group:
         elif not member.start(notice["status"], notice.get("headers", {})):
             self._remove(member, "the feed must be opened again")
         else:
+            member.is_overloaded = notice["status"] == 429 or notice.get("problem", {}).get("code") == "overloaded"
             member.push(json.dumps(notice["problem"]).encode() if "problem" in notice else b"")
             if notice["status"] != 200:
                 self._remove(member, None)
@@ -188,6 +199,7 @@ class Member(Response):
     def __init__(self, group: Group, resume: Resume, version: str | None) -> None:
         self.address = group.address
         self.status = 0
+        self.is_overloaded = False
         self.headers = HTTPMessage()
         self._group = group
         self._process = os.getpid()

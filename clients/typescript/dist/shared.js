@@ -23,6 +23,8 @@ export class SharedFeeds {
     transport;
     #groups = new Set();
     #unsupportedUntil = new Map();
+    /** The feeds that an overloaded node has rejected. Each of their retries would interrupt the others. */
+    #rejected = new WeakSet();
     constructor(transport) {
         this.transport = transport;
     }
@@ -30,9 +32,11 @@ export class SharedFeeds {
         const { resume } = request;
         if (!resume)
             return this.transport.send(address, request, signal, delivery);
-        if (performance.now() >= (this.#unsupportedUntil.get(address) ?? 0)) {
+        if (!this.#rejected.has(resume) && performance.now() >= (this.#unsupportedUntil.get(address) ?? 0)) {
             const member = new Member(resume, request.headers?.[VERSION_HEADER]);
             const response = await this.#group(address, request.headers?.authorization).join(member, signal);
+            if (member.isOverloaded)
+                this.#rejected.add(resume);
             if (response)
                 return response;
         }
@@ -50,6 +54,8 @@ export class SharedFeeds {
         // An exchange aborts every request whose body it has not read to the end.
         signal.addEventListener("abort", release);
         const response = await this.transport.send(address, request, signal, delivery);
+        if (response.status === 200)
+            this.#rejected.delete(resume);
         return { ...response, chunk: async () => (await response.chunk()) ?? void release() };
     }
     close() {
@@ -193,6 +199,7 @@ class Group {
             return member.push(record);
         if (!member.start({ status, headers }))
             return this.#remove(member, "the feed must be opened again");
+        member.isOverloaded = status === 429 || problem?.code === "overloaded";
         member.push(problem === undefined ? undefined : JSON.stringify(problem));
         if (status !== 200)
             this.#remove(member);
@@ -214,6 +221,7 @@ class Group {
 class Member {
     resume;
     version;
+    isOverloaded = false;
     #head;
     #unread = "";
     #lastRecord;

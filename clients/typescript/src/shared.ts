@@ -27,22 +27,25 @@ interface Notice {
   feed: number;
   status?: number;
   headers?: Record<string, string>;
-  problem?: unknown;
+  problem?: { code?: string };
   end?: string;
 }
 
 export class SharedFeeds implements Transport {
   readonly #groups = new Set<Group>();
   readonly #unsupportedUntil = new Map<string, number>();
+  /** The feeds that an overloaded node has rejected. Each of their retries would interrupt the others. */
+  readonly #rejected = new WeakSet<Resume>();
 
   constructor(private readonly transport: Transport) {}
 
   async send(address: string, request: Request, signal: AbortSignal, delivery: Delivery): Promise<RawResponse> {
     const { resume } = request;
     if (!resume) return this.transport.send(address, request, signal, delivery);
-    if (performance.now() >= (this.#unsupportedUntil.get(address) ?? 0)) {
+    if (!this.#rejected.has(resume) && performance.now() >= (this.#unsupportedUntil.get(address) ?? 0)) {
       const member = new Member(resume, request.headers?.[VERSION_HEADER]);
       const response = await this.#group(address, request.headers?.authorization).join(member, signal);
+      if (member.isOverloaded) this.#rejected.add(resume);
       if (response) return response;
     }
     // If the shared request has failed, this one also shows the cause.
@@ -58,6 +61,7 @@ export class SharedFeeds implements Transport {
     // An exchange aborts every request whose body it has not read to the end.
     signal.addEventListener("abort", release);
     const response = await this.transport.send(address, request, signal, delivery);
+    if (response.status === 200) this.#rejected.delete(resume);
     return { ...response, chunk: async () => (await response.chunk()) ?? void release() };
   }
 
@@ -194,6 +198,7 @@ class Group {
     if (end !== undefined) return this.#remove(member, end === "complete" ? undefined : "the feed was interrupted");
     if (status === undefined) return member.push(record);
     if (!member.start({ status, headers })) return this.#remove(member, "the feed must be opened again");
+    member.isOverloaded = status === 429 || problem?.code === "overloaded";
     member.push(problem === undefined ? undefined : JSON.stringify(problem));
     if (status !== 200) this.#remove(member);
   }
@@ -218,6 +223,7 @@ interface Head {
 
 /** The response of one feed, which can span several connections. */
 class Member {
+  isOverloaded = false;
   #head?: Head;
   #unread = "";
   #lastRecord?: string;
