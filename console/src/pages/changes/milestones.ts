@@ -121,6 +121,10 @@ export function milestonesOf(change: Change): Milestone[] {
     case "finalized":
       return [...reached, { label: "Finalized", state: "done", event }];
     case "aborted":
+      // `seachange apply` ends a trial with an abort, even if it has passed.
+      if (event?.what.includes("it was a trial, and has passed")) {
+        return [...reached, { label: "Trial passed", state: "done", event }];
+      }
       return [...reached, { label: "Aborted", state: "aborted", event }];
     case "reverted":
       return [...reached, { label: "Reverted", state: "reverted", event }];
