@@ -11,8 +11,8 @@ use crate::command::transform::program_input;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{MappedMove, MappedRow, MappedTable, Mapping, Patch};
 use crate::tables::model::json;
-use crate::tables::model::moves::dropped_field;
 use crate::tables::model::moves::fields::with_fields_of;
+use crate::tables::model::moves::{ambiguity, dropped_field};
 use crate::{Feature, Misuse, MoveProgram, Row, TransformFailure, limits};
 
 impl Imports<'_> {
@@ -142,13 +142,14 @@ impl Imports<'_> {
         let Some(key) = self.moved_key(one, &row.key, &document)? else {
             return Ok(None);
         };
-        let siblings = mapping.moves_from(one.source).map(|other| other.direction);
-        let dropped = dropped_field(siblings, &document).map_err(|_| name.not_an_object())?;
+        let siblings = || mapping.moves_from(one.source).map(|other| other.direction);
+        let dropped = dropped_field(siblings(), &document).map_err(|_| name.not_an_object())?;
         if let Some(field) = dropped.filter(|_| !table.may_omit_fields) {
             return Err(name.invalid(format!("no move copies its field {field}")));
         }
         if self.tables.catalog.has(Feature::RepeatedFields)
-            && let Some(reason) = one.direction.ambiguity(&document)
+            && !table.may_omit_fields
+            && let Some(reason) = ambiguity(siblings(), &document)
         {
             return Err(name.invalid(reason));
         }

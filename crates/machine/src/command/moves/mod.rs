@@ -25,6 +25,7 @@ use crate::command::tables::Tables;
 use crate::command::timers::Timers;
 use crate::levels_1_to_3::move_expiry::copy_expiry;
 use crate::tables::model::indexes::listing::ViolationDelta;
+use crate::tables::model::moves::ambiguity;
 use crate::tables::model::moves::links::{self, Pair};
 use crate::tables::model::remainders::rows::Source;
 use crate::{
@@ -396,7 +397,7 @@ impl<'c, 'a> Moves<'c, 'a> {
             return Ok(());
         }
         if let Some(document) = document.filter(|_| self.tables.catalog.has(Feature::RepeatedFields))
-            && let Some(reason) = directed.direction().ambiguity(document)
+            && let Some(reason) = ambiguity(directed.moving.siblings(directed.number, directed.back), document)
         {
             return Err(directed.failed_with(key, reason));
         }

@@ -135,7 +135,7 @@ fn level_raise_finds_earlier_partial_rows() {
 
 #[test]
 fn repeated_field_blocks_the_switch() {
-    for (level, failed) in [(4, 0), (5, 1)] {
+    for (level, failed) in [(4, 0), (5, 2)] {
         let mut run = Run::with_notes_at(
             Level(level),
             &[("a", r#"{"color":"red","color":"blue"}"#), ("b", WHOLE)],

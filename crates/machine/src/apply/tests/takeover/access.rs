@@ -98,7 +98,7 @@ fn uncopied_collection_adopts_no_record() {
         let Decision::Planned(change) = run.plan_manifest(manifest) else {
             panic!("the plan was refused");
         };
-        (1..=2).for_each(|node| _ = run.ready(node, change));
+        (1..=2).for_each(|node| run.ready(node, change));
         assert_eq!(run.step(change, Step::Switch), "done");
         run
     });

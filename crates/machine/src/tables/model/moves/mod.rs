@@ -214,12 +214,18 @@ impl RunningMoves {
         back: bool,
         document: Option<&[u8]>,
     ) -> Result<Option<String>, NotAnObject> {
-        let source = |one: &StoredMove| one.sides(back).0.id;
-        let Some((document, from)) = document.zip(self.moves.get(number).map(source)) else {
-            return Ok(None);
-        };
-        let siblings = self.moves.iter().filter(|one| source(one) == from);
-        dropped_field(siblings.map(|one| one.direction(back)), document)
+        match document.filter(|_| number < self.moves.len()) {
+            Some(document) => dropped_field(self.siblings(number, back), document),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the programs of all moves that have the same source table as this one, in the given direction.
+    pub(crate) fn siblings(&self, number: usize, back: bool) -> impl Iterator<Item = &Direction> {
+        let source = move |one: &StoredMove| one.sides(back).0.id;
+        let from = self.moves.get(number).map(source);
+        let siblings = self.moves.iter().filter(move |one| Some(source(one)) == from);
+        siblings.map(move |one| one.direction(back))
     }
 
     /// Returns whether rows of the two moves conflict if they have the same target key.
@@ -251,6 +257,15 @@ pub(crate) fn dropped_field<'m>(
         }
     }
     first_not_taken(document, &taken, left_out)
+}
+
+/// Returns the reason why none of the moves from a table can copy `document`, if it repeats a field that one of them lists.
+pub(crate) fn ambiguity<'m>(mut moves: impl Iterator<Item = &'m Direction>, document: &[u8]) -> Option<String> {
+    let field = moves.find_map(|direction| match &direction.document {
+        Some(MoveProgram::Pick { fields }) => first_repeated(document, fields),
+        _ => None,
+    })?;
+    Some(format!("it has the field {field} more than once"))
 }
 
 /// Moves the next rows of a table. After the switch, checks them for missing parts instead.
@@ -410,14 +425,6 @@ variants!(MoveProgram {
 impl Direction {
     fn programs(&self) -> impl Iterator<Item = &MoveProgram> {
         self.key.iter().chain(&self.document)
-    }
-
-    /// Returns the reason why a document cannot be moved, if it repeats a listed field. Only one value could be copied.
-    pub(crate) fn ambiguity(&self, document: &[u8]) -> Option<String> {
-        let Some(MoveProgram::Pick { fields }) = &self.document else {
-            return None;
-        };
-        first_repeated(document, fields).map(|field| format!("it has the field {field} more than once"))
     }
 }
 
