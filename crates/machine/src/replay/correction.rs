@@ -227,7 +227,8 @@ impl Machine {
                 settled.map_err(|error| Misuse::Stop(error.into()))
             });
             world.converter.end_entry();
-            if let Err(error) = settled {
+            // A later command may replace a row that cannot be converted.
+            if let Err(error @ Misuse::Stop(_)) = settled {
                 return correction.stop(origin.index, unreadable(&convert.table, &key, error));
             }
         }
