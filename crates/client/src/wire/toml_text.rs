@@ -8,7 +8,13 @@ pub(super) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, tom
     let mut values = Vec::from_iter(table.get_mut().iter_mut().map(|(_, value)| value.get_mut()));
     while let Some(value) = values.pop() {
         match value {
-            DeValue::Datetime(time) => *value = DeValue::String(time.to_string().into()),
+            DeValue::Datetime(datetime) => {
+                // TOML allows a time without seconds, but RFC 3339 does not.
+                if let Some(time) = &mut datetime.time {
+                    time.second.get_or_insert(0);
+                }
+                *value = DeValue::String(datetime.to_string().into());
+            }
             DeValue::Array(items) => values.extend(items.iter_mut().map(toml::Spanned::get_mut)),
             DeValue::Table(members) => values.extend(members.iter_mut().map(|(_, value)| value.get_mut())),
             _ => {}

@@ -436,7 +436,7 @@ mod tests {
 
     #[test]
     fn dates_become_strings() {
-        let text = "application = 'a'\nversion = 1\n[config]\na = [{ day = 2027-01-05 }, 2027-01-05 07:30:00Z]\n";
+        let text = "application = 'a'\nversion = 1\n[config]\na = [{ day = 2027-01-05 }, 2027-01-05 07:30Z]\n";
         let expected = serde_json::json!([{"day": "2027-01-05"}, "2027-01-05T07:30:00Z"]);
         assert_eq!(AppManifest::from_toml(text).unwrap().config["a"], expected);
         let error = AppManifest::from_toml(&text.replace("= 1", "= 'x'")).unwrap_err();
