@@ -260,9 +260,12 @@ fn describe_finalization(
     }
     let steps = crate::planned_steps(catalog, plan, safeguards);
     tables.extend(steps.iter().flat_map(|it| it.from.keys().map(String::as_str)));
-    let what = "the change is finalized at the switch, so it cannot be reverted";
+    let mut what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
+    if catalog.revertible_takeovers().next().is_some() {
+        what.push_str(". A revert of the open cutover then requires the same upgrade in the other cluster");
+    }
     if tables.is_empty() {
-        return what.to_owned();
+        return what;
     }
     let (new, tables) = (plan.manifest.version, Vec::from_iter(tables).join(", "));
     let counts_steps = steps.is_empty() || catalog.has(Feature::StepDiscards);

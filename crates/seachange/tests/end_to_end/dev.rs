@@ -88,6 +88,21 @@ async fn other_upgrade_stays_revertible() {
     line.ok(&["change", "revert", "ledger"]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn open_cutover_stays_revertible() {
+    let ((source, _blue), (target, _green)) = (cluster(1).await, cluster(1).await);
+    let (line, directory) = (CommandLine::of(&target), package("ledger-2", "ledger.wasm", |it| it));
+    CommandLine::of(&source).install("ledger-1");
+    line.install("ledger-1");
+    let (from, path) = (source.nodes()[0].http(), directory.path().to_str().unwrap());
+    line.ok(&["migrate", "start", "--from", from, "--app", "ledger", "--follow"]);
+    line.ok(&["migrate", "switch", "--from", from]);
+    let dry_run = line.run_json(&["app", "upgrade", "ledger", path, "--finalize", "--dry-run"]);
+    assert_mentions(&dry_run.out, &["open cutover"]);
+    line.fails(6, &["app", "dev", path, "--once"]);
+    line.ok(&["migrate", "revert"]);
+}
+
 /// A project whose command `note` writes a row, and whose command and query log a word.
 struct Notes(tempfile::TempDir);
 
@@ -205,6 +220,10 @@ fn own_node_keeps_data_until_reset() {
     second.until(".seachange-node");
     assert_eq!(second.process.wait().unwrap().code(), Some(1));
     dev.stop();
+
+    let mut mistyped = notes.dev(&["--reset", "--node-flags", "--http 127.0.0.1:0 --no-such-flag"]);
+    mistyped.until("--no-such-flag");
+    assert_eq!(mistyped.process.wait().unwrap().code(), Some(1));
 
     let (dev, line) = notes.dev_with_node(&[], 4);
     assert_eq!(line.ok(&["get", "notes", "rows", "k"]), "{}");

@@ -14,7 +14,7 @@ use client::wire::{
 use environment::Environment;
 
 pub(crate) use self::preview::finalization_findings;
-pub(super) use self::preview::report_discards;
+pub(super) use self::preview::{report_discards, warn_of_discards};
 use self::selector::Selector;
 use super::change_progress::{OutputMode, Watch};
 use crate::cli::connection::{ClusterFlags, explain};
@@ -185,7 +185,7 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
 }
 
 /// Returns the changes of every kind. A node of the first release has only application changes.
-async fn all(admin: &Admin) -> anyhow::Result<Vec<AnyChange>> {
+pub(super) async fn all(admin: &Admin) -> anyhow::Result<Vec<AnyChange>> {
     match admin.all_changes().await {
         Ok(list) => Ok(list.changes),
         // A node of the first release parses "all" as a change id, and rejects it.

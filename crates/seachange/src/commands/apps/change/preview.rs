@@ -101,6 +101,24 @@ pub(in crate::commands::apps) async fn report_discards(
     is_json: bool,
     environment: &Environment,
 ) -> anyhow::Result<()> {
+    print_report(admin, change, (is_json, false), environment).await
+}
+
+/// Like [`report_discards`], but prints only a report that has values, and only as progress.
+pub(in crate::commands::apps) async fn warn_of_discards(
+    admin: &Admin,
+    change: &ChangeRecord,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    print_report(admin, change, (true, true), environment).await
+}
+
+async fn print_report(
+    admin: &Admin,
+    change: &ChangeRecord,
+    (is_progress, only_losses): (bool, bool),
+    environment: &Environment,
+) -> anyhow::Result<()> {
     if !change.finalize || change.from.is_none() || change.stage != Stage::Finalized {
         return Ok(());
     }
@@ -112,13 +130,16 @@ pub(in crate::commands::apps) async fn report_discards(
     else {
         return Ok(());
     };
+    if only_losses && !report.tables.iter().any(has_losses) {
+        return Ok(());
+    }
     let mut lines: Vec<String> = report
         .tables
         .iter()
         .flat_map(|table| describe(table, "discarded values"))
         .collect();
     lines.push("writes during the upgrade may be missing from these counts".to_owned());
-    if is_json {
+    if is_progress {
         lines.iter().for_each(|line| output::progress(output::one_line(line)));
         return Ok(());
     }

@@ -7,6 +7,7 @@ use client::wire::{AppManifest, ChangeRecord, Stage};
 use environment::Environment;
 
 use crate::cli::exit::{CliError, Exit};
+use crate::commands::apps::change::{self, warn_of_discards};
 use crate::commands::apps::change_progress::Watch;
 use crate::commands::apps::package::{Package, PlanOptions};
 
@@ -29,6 +30,7 @@ impl Deployment<'_> {
         if let Some(app) = list.apps.iter().find(|app| app.name == built.manifest.application) {
             let highest = app.history.iter().map(|switch| switch.version).max().unwrap_or(0);
             package.manifest.version = package.manifest.version.max(highest + 1);
+            self.refuse_open_cutover().await?;
             if let Some(change) = app.change {
                 self.abort_own(change).await?;
             }
@@ -47,9 +49,26 @@ impl Deployment<'_> {
         std::fs::write(self.directory.join(CHANGE_FILE), change_id(self.admin, change).await?).ok();
         let watch = Watch::deployment(self.json, self.environment);
         let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
-        watch.until(self.admin, change, is_done).await?;
+        let change = watch.until(self.admin, change, is_done).await?;
         std::fs::remove_file(self.directory.join(CHANGE_FILE)).ok();
-        Ok(())
+        warn_of_discards(self.admin, &change, self.environment).await
+    }
+
+    /// Fails if a cutover to this cluster can still be reverted, which a permanent upgrade would prevent.
+    async fn refuse_open_cutover(&self) -> anyhow::Result<()> {
+        let changes = change::all(self.admin).await?;
+        let Some(cutover) = changes
+            .iter()
+            .find(|it| it.kind == "takeover" && it.stage == Stage::Switched)
+        else {
+            return Ok(());
+        };
+        let what = format!(
+            "this build was not deployed, because it would block the revert of the cutover in change {}",
+            cutover.id
+        );
+        let remedy = "Check that this is a development cluster, and run `seachange migrate finalize`.";
+        Err(CliError::new(Exit::Blocked, what, remedy).into())
     }
 
     /// Aborts the change of an earlier build, which would block the next one. Fails if any other change is open.

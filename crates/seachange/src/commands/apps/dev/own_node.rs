@@ -22,6 +22,8 @@ use crate::server::operator::serve_command::{Ready, serve_command};
 
 /// The node's directory in the project. It is not the default of `serve`, whose data `--reset` must never delete.
 const DIRECTORY: &str = ".seachange-node";
+/// The data directory within [`DIRECTORY`].
+const DATA: &str = "data";
 /// The name and contents of the file that shows that this command has created the directory. It is locked while in use.
 const MARKER: (&str, &str) = (".gitignore", "# The node of `seachange app dev`.\n*\n");
 /// The flags with which the node could use other data, or become a member of another cluster.
@@ -65,7 +67,8 @@ pub(super) fn flags(text: &str, default_address: &str) -> Result<Vec<String>, Cl
 }
 
 impl OwnNode {
-    /// Starts the node, and waits until it listens. With `reset`, deletes its data first.
+    /// Starts the node, and waits until it listens. With `reset`, it starts without its data, which is deleted only
+    /// if the node starts.
     pub(super) async fn start(
         project: &Path,
         flags: &[String],
@@ -75,10 +78,33 @@ impl OwnNode {
     ) -> anyhow::Result<OwnNode> {
         let directory = project.join(DIRECTORY);
         let lock = claim(&directory).with_context(|| format!("cannot use {} for a node", directory.display()))?;
-        let data = directory.join("data");
-        if reset {
-            delete(&data, environment).with_context(|| format!("cannot delete {}", data.display()))?;
+        let data = directory.join(DATA);
+        let context = || format!("cannot reset {}", data.display());
+        let old = if reset {
+            set_aside(&data, environment).with_context(context)?
+        } else {
+            None
+        };
+        let started = Self::spawn(&directory, lock, flags, filter, environment).await;
+        match old {
+            Some(old) if started.is_ok() => fs::remove_dir_all(old).with_context(context)?,
+            Some(old) => {
+                fs::remove_dir_all(&data).ok();
+                fs::rename(old, &data).with_context(context)?;
+            }
+            None => {}
         }
+        started
+    }
+
+    async fn spawn(
+        directory: &Path,
+        lock: File,
+        flags: &[String],
+        filter: Filter,
+        environment: &Environment,
+    ) -> anyhow::Result<OwnNode> {
+        let data = directory.join(DATA);
         let log_path = directory.join("log.ndjson");
         let log = File::create(&log_path).with_context(|| format!("cannot write {}", log_path.display()))?;
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -164,22 +190,21 @@ fn claim(directory: &Path) -> io::Result<File> {
     }
 }
 
-/// Deletes a data directory, unless a node is using it.
-fn delete(data: &Path, environment: &Environment) -> io::Result<()> {
-    // The node would not start with a partly deleted directory.
+/// Renames a data directory, unless a node is using it. Returns the new path, or `None` if there is no data.
+fn set_aside(data: &Path, environment: &Environment) -> io::Result<Option<PathBuf>> {
     let renamed = data.with_extension("deleted");
     if renamed.symlink_metadata().is_ok() {
         fs::remove_dir_all(&renamed)?;
     }
     let _lock = match environment.disk.lock(&data.join("lock")) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             return Err(io::Error::other("a node is using it; stop that node first"));
         }
         lock => lock?,
     };
     fs::rename(data, &renamed)?;
-    fs::remove_dir_all(renamed)
+    Ok(Some(renamed))
 }
 
 /// Copies the node's log to a file until it ends, and prints the handlers' lines. Returns the last errors, each on a new
@@ -240,10 +265,10 @@ mod tests {
         let (data, link) = (project.path().join("data"), project.path().join("link"));
         fs::create_dir_all(data.join("log")).unwrap();
         let lock = environment.disk.lock(&data.join("lock")).unwrap();
-        assert!(delete(&data, &environment).is_err());
+        assert!(set_aside(&data, &environment).is_err());
         drop(lock);
         std::os::unix::fs::symlink(&data, &link).unwrap();
-        delete(&link, &environment).unwrap();
+        fs::remove_dir_all(set_aside(&link, &environment).unwrap().unwrap()).unwrap();
         assert!(data.join("log").exists() && !link.exists());
     }
 }
