@@ -146,6 +146,21 @@ async fn prune_removes_only_own_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn role_removal_names_foreign_holders() {
+    let (cluster, _) = cluster(1).await;
+    let pipeline = Pipeline::of(&cluster);
+    pipeline.run(0, "name = 'shop'\n[roles.clerk]\ngrants = ['see']", &["apply"]);
+    pipeline.by_hand("token create zed --role clerk");
+    let file = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
+    std::fs::write(&file, "name = 'shop'").unwrap();
+    let (file, token) = (file.path().to_str().unwrap(), pipeline.token.to_str().unwrap());
+    let diff = pipeline
+        .line
+        .run_json(&["diff", file, "--prune", "--token-file", token]);
+    assert_mentions(&diff.out, &["holder zed"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn fields_are_reported_until_pruned_or_forgotten() {
     let (cluster, _) = cluster(1).await;
     let pipeline = Pipeline::of(&cluster);

@@ -61,6 +61,13 @@ impl Object {
             .collect()
     }
 
+    /// Returns the current fields that the project has not set.
+    pub fn foreign_fields(&self) -> Vec<&str> {
+        let is_own = |name: &String| self.own_record().is_some_and(|it| it.applied.contains_key(name));
+        let names = self.current.iter().flat_map(|fields| fields.keys());
+        names.filter(|name| !is_own(name)).map(String::as_str).collect()
+    }
+
     /// Returns whether the object was removed from the file, and belongs to this project alone.
     pub fn is_abandoned(&self, (kind, name): &ObjectId) -> bool {
         let is_owned = match kind {

@@ -41,10 +41,17 @@ pub(super) async fn removals<'a>(
             .objects
             .iter()
             .filter(|(id, object)| id.0 == kind && object.is_abandoned(id));
-        for ((_, name), _) in abandoned {
+        for ((_, name), object) in abandoned {
             let mut difference = Difference::removal(kind.name(), name);
             difference.permission = Some(kind.permission(name).to_string());
             difference.destructive.push(loss(kind).to_owned());
+            let foreign = object.foreign_fields();
+            if kind == ObjectKind::Role && !foreign.is_empty() {
+                let fields = foreign.join(", ");
+                difference
+                    .destructive
+                    .push(format!("it has fields that this project did not apply: {fields}"));
+            }
             if kind == ObjectKind::Application {
                 let app = target.admin.app(name).await?;
                 let open = app.reversible.or(app.change);
