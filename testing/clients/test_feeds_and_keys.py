@@ -160,6 +160,12 @@ class Current(Node):
         self.assertEqual(next(watch), "-a")
         self.run_node("overloaded.test.mts")
 
+    def test_commits_leave_one_idle_connection(self):
+        consumer = self.client.stream("ledger.transfers").consumer("idle")
+        for _ in range(5):
+            consumer.commit(0)
+        self.assertEqual([len(idle) for idle in self.client._cluster._transport._idle.values()], [1])
+
     def test_repeated_responses_are_marked(self):
         repeats = []
         options = {"on_repeat": lambda: repeats.append(True)}

@@ -102,8 +102,12 @@ class Transport:
 
     def send(self, address: Address, request: Request, token: str | None, seconds: float) -> Response:
         """Returns when the response's headers have arrived. `seconds` limits each wait for the network."""
-        # Only a new connection shows reliably that a dead node did not receive the request.
-        connection = None if request.retry is Retry.NEVER else self._take(address)
+        connection = self._take(address)
+        if connection is not None and request.retry is Retry.NEVER:
+            # Only a new connection shows reliably that a dead node did not receive the request. It replaces this one, so
+            # that the pool does not grow.
+            connection.close()
+            connection = None
         connection = connection or self._connect(address, seconds)
         headers = dict(request.headers)
         if request.body is not None:

@@ -49,7 +49,10 @@ export class SharedFeeds {
             // The marker moves the cursor past the changes that a prefix has excluded.
             const headers = { ...request.headers, accept: `${LINES}; end-marker=true` };
             const poll = { ...request, path: resume({ poll: true }), headers };
-            return { ...(await this.transport.send(address, poll, signal, delivery)), isPoll: true };
+            const response = await this.transport.send(address, poll, signal, delivery);
+            if (response.status === 200)
+                this.#rejected.delete(resume);
+            return { ...response, isPoll: true };
         }
         // An exchange aborts every request whose body it has not read to the end.
         signal.addEventListener("abort", release);
