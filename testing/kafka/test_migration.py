@@ -9,6 +9,15 @@ from harness import APPS, Cluster, until
 from programs import PROGRAMS
 
 
+def flights_in(cluster: Cluster) -> dict[str, list[int]]:
+    """Returns the numbers of the applied commands, by client."""
+    flights = defaultdict(list)
+    for line in cluster.run("tail", "flights.late").splitlines():
+        _, origin, flight = line.split("\t")
+        flights[origin].append(int(json.loads(flight)["date"]))
+    return flights
+
+
 class Migration(unittest.TestCase):
     flows = test_changes.Changes.flows
 
@@ -29,6 +38,9 @@ class Migration(unittest.TestCase):
         for step in (("switch", *source), ("revert",), ("switch", *source)):
             green.run("migrate", *step)
             self.flows(f"a {step[0]}")
+        # A producer learns the new address only from the old cluster, and `flows` does not wait for those of commands.
+        for client, sent in [(one.client, one.sent) for one in self.traffic]:
+            until(f"the commands of {client}", lambda: len(flights_in(green)[client]) > sent)
         green.run("migrate", "finalize")
         blue.stop("a")
         self.flows("the end of the old cluster")
@@ -36,10 +48,7 @@ class Migration(unittest.TestCase):
         for one in self.traffic:
             one.stop.set()
         self.assertEqual({producer.wait(120) for one in self.traffic for producer in one.producers}, {0})
-        flights = defaultdict(list)
-        for line in green.run("tail", "flights.late").splitlines():
-            _, origin, flight = line.split("\t")
-            flights[origin].append(int(json.loads(flight)["date"]))
+        flights = flights_in(green)
         for one in self.traffic:
             with self.subTest(one.client):
                 until("the last record", lambda: len(set(one.read)) == one.sent)
@@ -48,4 +57,5 @@ class Migration(unittest.TestCase):
                 read = list(dict.fromkeys(one.read)) if one.client == "kafkajs" else one.read
                 for key in range(7):
                     self.assertEqual([number for number in read if number % 7 == key], list(range(key, one.sent, 7)))
-        green.run("verify")
+        # The old cluster's last findings are relayed until they expire.
+        until("a clean verification", lambda: green.attempt("verify").returncode == 0, interval=1)
