@@ -237,8 +237,9 @@ async fn aborted_and_expired_transactions_are_omitted() {
 pub(super) async fn check_transactions(fixtures: &Fixtures) {
     let node = NodeProcess::start_with(Path::new(&fixtures.path("transactions")), "a", &crate::kafka::PORT);
     // The transaction at offset 4 was open when the release stopped. It has timed out, so this node must abort it.
+    // A concurrent fetch can list it as aborted before the marker at offset 6 is visible.
     let fetched = crate::wait::until_some(&environment::real::environment(), "the abort", async || {
-        Some(fetch_committed(&node, "payments").await).filter(|fetched| fetched.stable_end > 4)
+        Some(fetch_committed(&node, "payments").await).filter(|fetched| fetched.stable_end > 6)
     })
     .await;
     let aborted: Vec<_> = fetched.aborted.iter().map(|aborted| aborted.first).collect();
