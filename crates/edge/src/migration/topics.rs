@@ -43,7 +43,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     let input: TopicMigrationRequest = request.parse_json(form)?;
     check_numbers([input.records_per_second, input.within_ms])?;
     let invalid = |reason: &str| codes::from_rejection("migration_invalid", reason);
-    let (_, catalog) = api.fresh_catalog().await?;
+    let catalog = api.initialized_catalog().await?;
     if !catalog.has(Feature::VerifiedMigrations) {
         return Err(invalid(
             "topics can be copied only to a cluster at level 3: raise this cluster's level",

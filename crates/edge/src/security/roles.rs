@@ -59,7 +59,7 @@ pub(crate) async fn set(
     let grants: Result<BTreeSet<Grant>, _> = requested.grants.iter().map(|grant| grant.parse()).collect();
     let grants = grants.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))?;
     if let Some(grant) = grants.iter().find(|grant| grant.is_per_collection())
-        && !api.fresh_catalog().await?.1.has(Feature::CollectionGrants)
+        && !api.initialized_catalog().await?.has(Feature::CollectionGrants)
     {
         let level = Feature::CollectionGrants.level();
         let detail = format!(

@@ -95,7 +95,7 @@ pub(crate) async fn supported_plan(api: &Api, plan: ChangePlan) -> Result<Change
     }
     // This node may not have applied the current level yet.
     api.initialized_catalog().await?;
-    let (_, catalog) = api.fresh_catalog().await?;
+    let catalog = api.initialized_catalog().await?;
     Ok(if catalog.has(Feature::RowSchemas) {
         plan
     } else {

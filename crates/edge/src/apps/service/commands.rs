@@ -98,7 +98,7 @@ pub(crate) async fn submit(api: &Api, call: Call<Command>) -> Result<Written<Com
 
 /// Rejects an `Idempotency-Key` that the cluster's level cannot record.
 pub(crate) async fn require_request_keys(api: &Api) -> Result<(), ApiError> {
-    if api.cluster.catalog().has(Feature::RequestKeys) || api.fresh_catalog().await?.1.has(Feature::RequestKeys) {
+    if api.cluster.catalog().has(Feature::RequestKeys) || api.initialized_catalog().await?.has(Feature::RequestKeys) {
         return Ok(());
     }
     Err(request_key::invalid(

@@ -122,7 +122,7 @@ pub(crate) async fn set(
 
 async fn with_exact_numbers(api: &Api, rules: CollectionRules, text: &[u8]) -> Result<CollectionRules, ApiError> {
     // The module of 0.2.0 rounds every number, and rejects unknown keywords.
-    if rules.schema.is_some() && api.fresh_catalog().await?.1.has(Feature::DocumentsUpgrade) {
+    if rules.schema.is_some() && api.initialized_catalog().await?.has(Feature::DocumentsUpgrade) {
         return Ok(exact_numbers::preserve(rules, text));
     }
     Ok(rules)

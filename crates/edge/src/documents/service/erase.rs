@@ -59,7 +59,7 @@ pub(crate) async fn erase(
     (collection, id): (&str, &str),
     if_match: Option<Vec<String>>,
 ) -> Result<Index, ApiError> {
-    if !api.cluster.catalog().has(Feature::Erasure) && !api.fresh_catalog().await?.1.has(Feature::Erasure) {
+    if !api.cluster.catalog().has(Feature::Erasure) && !api.initialized_catalog().await?.has(Feature::Erasure) {
         let detail = format!(
             "a document's history cannot be deleted below cluster level {}, so the request had no effect: raise the level, \
              or omit for_good to delete only the document",

@@ -101,7 +101,7 @@ async fn connect(
         copies_acls: input.acls,
     };
     planned.validate().map_err(ApiError::malformed)?;
-    let (_, catalog) = api.fresh_catalog().await?;
+    let catalog = api.initialized_catalog().await?;
     authorize(api, request, &catalog, &planned)?;
     if !catalog.has(Feature::KafkaImports) {
         return Err(invalid(
