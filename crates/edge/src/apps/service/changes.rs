@@ -94,7 +94,6 @@ pub(crate) async fn supported_plan(api: &Api, plan: ChangePlan) -> Result<Change
         return Ok(plan);
     }
     // This node may not have applied the current level yet.
-    api.initialized_catalog().await?;
     let catalog = api.initialized_catalog().await?;
     Ok(if catalog.has(Feature::RowSchemas) {
         plan
