@@ -104,8 +104,8 @@ class Transport:
         """Returns when the response's headers have arrived. `seconds` limits each wait for the network."""
         connection = self._take(address)
         if connection is not None and request.retry is Retry.NEVER:
-            # Only a new connection shows reliably that a dead node did not receive the request. It replaces this one, so
-            # that the pool does not grow.
+            # Only a new connection shows reliably that a dead node did not receive the request. It replaces this one,
+            # so that the pool does not grow.
             connection.close()
             connection = None
         connection = connection or self._connect(address, seconds)
