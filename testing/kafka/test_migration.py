@@ -57,5 +57,4 @@ class Migration(unittest.TestCase):
                 read = list(dict.fromkeys(one.read)) if one.client == "kafkajs" else one.read
                 for key in range(7):
                     self.assertEqual([number for number in read if number % 7 == key], list(range(key, one.sent, 7)))
-        # The old cluster's last findings are relayed until they expire.
-        until("a clean verification", lambda: green.attempt("verify").returncode == 0, interval=1)
+        green.run("verify")
