@@ -87,9 +87,15 @@ class RepairSpace(unittest.TestCase):
         self.node.call("POST", "/v1/verify")
 
     def test_large_row_is_repaired_in_little_space(self):
-        self.join()
+        # An automatic snapshot could split a batch, which would then be too small for a blob file.
+        self.join(batches=1, flags=("--snapshot-log-bytes=6MiB", "--log-keep-entries=0", "--replay-keep-bytes=0"))
+        for batch in range(1, 8):
+            self.model.put_blobs(self.leader, f"large-{batch}")
+            self.model.check(self.node)
+            self.node.snapshot()
+        self.node.until("the purge", lambda: self.node.metric("log_first_index") > 1)
         self.leave_free(RESERVE + (8 << 20))
-        flip(min(self.disk.glob("state*/tree/*/*"), key=lambda path: abs(path.stat().st_size - (4 << 20))))
+        flip(min(self.disk.glob("state*/tree/blobs/*"), key=lambda path: path.stat().st_size))
         self.node.until("the damage", lambda: self.request_verify() or "data_damaged" in self.node.log.read_text())
         self.model.check(self.node)
         self.assertIn("repaired the damaged files", self.node.log.read_text())

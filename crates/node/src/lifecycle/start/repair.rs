@@ -25,7 +25,8 @@ use crate::peer::dismissal::Dismissed;
 use crate::peer::frames::Hello;
 use crate::peer::startup_listener::{RepairReads, StartupListener};
 use crate::state::lifecycle::{
-    CONFLICT_FILE, has_diverged, is_rebuild_ordered, removal, report_log_damage, request_log_repair, unrepairable,
+    CONFLICT_FILE, has_diverged, is_only_behind, is_rebuild_ordered, removal, report_log_damage, request_log_repair,
+    unrepairable,
 };
 use crate::storage::repair::{
     RepairContext, RepairError, Scope, await_leader, await_source, install_received, rebuild, set_log_aside,
@@ -83,7 +84,9 @@ impl Repairs<'_> {
                     .await
             }
             Some(Repair::RebuildAll { reason }) => {
-                self.while_member(rebuild(context, &hello, &reason, Scope::All)).await
+                let is_log_intact = is_only_behind(&context.lifecycle.metadata());
+                let scope = if is_log_intact { Scope::Outdated } else { Scope::All };
+                self.while_member(rebuild(context, &hello, &reason, scope)).await
             }
         }
     }

@@ -1,8 +1,9 @@
-//! Marks a full rebuild that no operator has ordered, and the rebuild of a diverged node. The released metadata has no field for
-//! those, so the mark is a prefix of the stored reason.
+//! Marks a full rebuild that no operator has ordered, and the rebuilds of a diverged and of a lagging node. The released metadata
+//! has no field for those, so the mark is a prefix of the stored reason.
 
 pub(super) const DIVERGED: &str = "divergence: ";
 const AUTOMATIC: &str = "log damage: ";
+pub(super) const BEHIND: &str = "behind the leader: ";
 
 /// Returns the reason to store for the automatic repair of `damage`.
 pub(super) fn automatic_reason(damage: &str) -> String {
@@ -10,7 +11,7 @@ pub(super) fn automatic_reason(damage: &str) -> String {
 }
 
 pub(super) fn is_automatic(reason: &str) -> bool {
-    reason.starts_with(AUTOMATIC)
+    reason.starts_with(AUTOMATIC) || reason.starts_with(BEHIND)
 }
 
 /// Releases up to 0.4.0 store no mark, so their two reasons are recognized too.

@@ -250,15 +250,16 @@ impl Lifecycle {
         });
     }
 
-    /// Restarts a node that is behind, so that it deletes its data before it downloads a snapshot. It first waits for a leader
+    /// Restarts a node that is behind, so that it deletes its state before it downloads a snapshot. It first waits for a leader
     /// that has a quorum without it.
     pub fn replace_data(&self, reason: &str) {
-        self.end(
-            match self.update_metadata(|metadata| request_log_repair(metadata, reason)) {
-                Ok(()) => ExitReason::Restart(reason.to_owned()),
-                Err(error) => ExitReason::Stop(error.to_string()),
-            },
-        );
+        let repair = Repair::RebuildAll {
+            reason: format!("{}{reason}", compat::BEHIND),
+        };
+        self.end(match self.update_metadata(|metadata| request(metadata, repair)) {
+            Ok(()) => ExitReason::Restart(reason.to_owned()),
+            Err(error) => ExitReason::Stop(error.to_string()),
+        });
     }
 
     /// Stops the node because it was removed from the cluster.
@@ -318,8 +319,13 @@ pub fn unusable(error: &store::format::Error) -> String {
 
 /// Requests a repair, unless the pending one includes it.
 fn request(metadata: &mut NodeMetadata, repair: Repair) {
-    let keeps_divergence = has_diverged(metadata) && !matches!(repair, Repair::RebuildAll { .. });
-    if !keeps_divergence && !matches!(metadata.repair, Some(Repair::RebuildAll { .. })) {
+    let is_included = match (&metadata.repair, &repair) {
+        (Some(Repair::RebuildAll { .. }), Repair::RebuildAll { .. }) => !is_only_behind(metadata),
+        (Some(Repair::RebuildAll { .. }), _) => true,
+        (_, Repair::RebuildAll { .. }) => false,
+        _ => has_diverged(metadata),
+    };
+    if !is_included {
         metadata.repair = Some(repair);
     }
 }
@@ -333,6 +339,11 @@ pub fn request_log_repair(metadata: &mut NodeMetadata, damage: &str) {
 /// Returns whether an operator has ordered a rebuild, and has thereby accepted the loss of this node's data.
 pub fn is_rebuild_ordered(metadata: &NodeMetadata) -> bool {
     matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if !compat::is_automatic(reason))
+}
+
+/// Returns whether the pending rebuild is that of [`Lifecycle::replace_data`], for which no damage is known.
+pub fn is_only_behind(metadata: &NodeMetadata) -> bool {
+    matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if reason.starts_with(compat::BEHIND))
 }
 
 /// Returns whether the node's data is wrong although its files may be intact.

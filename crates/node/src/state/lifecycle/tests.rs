@@ -72,3 +72,14 @@ fn full_disk_causes_restart_even_if_freed() {
         );
     }
 }
+
+#[test]
+fn log_damage_overrides_a_lagging_rebuild() {
+    let directory = tempfile::tempdir().unwrap();
+    let (lifecycle, _exit_reasons) = Lifecycle::read(Arc::new(RealDisk), directory.path()).unwrap();
+    lifecycle.replace_data("no space");
+    assert!(is_only_behind(&lifecycle.metadata()) && !is_rebuild_ordered(&lifecycle.metadata()));
+    lifecycle.update_metadata(|it| request_log_repair(it, "torn")).unwrap();
+    lifecycle.replace_data("no space");
+    assert!(!is_only_behind(&lifecycle.metadata()));
+}

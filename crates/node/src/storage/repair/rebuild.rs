@@ -26,6 +26,8 @@ type Partial<'a> = &'a (dyn Fn() -> BoxFuture<'a, Result<bool, RepairError>> + S
 pub enum Scope<'a> {
     /// The state and the streams, unless the partial repair succeeds.
     State(Option<Partial<'a>>),
+    /// The state and the streams, although they are intact, because they are too far behind the leader's log.
+    Outdated,
     /// The log too.
     All,
 }
@@ -48,13 +50,11 @@ pub async fn rebuild(
         code = crate::log_code::REBUILD_STARTED,
         reason, "rebuilding this node's data"
     );
-    let (all, mut partial) = match scope {
-        Scope::State(partial) => (false, partial),
-        Scope::All => (true, None),
+    let mut partial = match scope {
+        Scope::State(_) if from_local_data(context).await? => return Ok(()),
+        Scope::State(partial) => partial,
+        Scope::Outdated | Scope::All => None,
     };
-    if !all && from_local_data(context).await? {
-        return Ok(());
-    }
     let clock = &context.environment.clock;
     let (mut logged, mut advice, mut partial_at) = (String::new(), String::new(), clock.now());
     loop {
@@ -83,7 +83,7 @@ pub async fn rebuild(
                  DIRECTORY --data NEW){advice}"
             )));
         }
-        let why = match from_peers(context, hello, &Download::plan(context, hello, reason, all).await?).await {
+        let why = match from_peers(context, hello, &Download::plan(context, hello, reason, scope).await?).await {
             Ok(()) => return Ok(()),
             Err(conflict @ RepairError::Conflict(_)) => return Err(conflict),
             Err(error) => format!("({error}){advice}"),
@@ -168,33 +168,30 @@ struct Download {
 }
 
 impl Download {
-    /// Plans a download that replaces the log if `all` is set. In that case, waits for a leader and suspends voting.
+    /// Plans a download. Waits for a leader unless only the state is damaged, and suspends voting if the log is replaced.
     async fn plan(
         context: &RepairContext<'_>,
         hello: &Hello,
         reason: &str,
-        all: bool,
+        scope: Scope<'_>,
     ) -> Result<Download, RepairError> {
         let mut sources = context.peers();
-        if !all {
-            // A snapshot from before the start of the retained log would leave a gap.
-            let (purged, committed) = log_positions(context).await?;
-            return Ok(Download {
-                sources,
-                handling: LogHandling::Keep,
-                at_least: purged.max(Index(1)),
-                committed,
-            });
+        if let Scope::State(_) = scope {
+            return Download::keeping_log(context, sources).await;
         }
         let (leader, log_end, _) = await_source(context, hello, reason).await?;
+        // The leader comes first, because a quorum has just confirmed its history.
+        sources.retain(|address| *address != leader);
+        sources.insert(0, leader);
+        if let Scope::Outdated = scope {
+            // A second log beside the old one could take the space that the node needs to catch up.
+            return Download::keeping_log(context, sources).await;
+        }
         // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those entries again.
         let from = context.lifecycle.votes_from().unwrap_or_default().max(log_end.last);
         context
             .lifecycle
             .update_metadata(|metadata| metadata.votes_from = Some(from))?;
-        // The leader comes first, because a quorum has just confirmed its history.
-        sources.retain(|address| *address != leader);
-        sources.insert(0, leader);
         let vote = Vote {
             term: log_end.term,
             node: Some(log_end.leader),
@@ -205,6 +202,17 @@ impl Download {
             handling: LogHandling::Discard(vote),
             at_least: Index(1),
             committed: Position::default(),
+        })
+    }
+
+    async fn keeping_log(context: &RepairContext<'_>, sources: Vec<String>) -> Result<Download, RepairError> {
+        // A snapshot from before the start of the retained log would leave a gap.
+        let (purged, committed) = log_positions(context).await?;
+        Ok(Download {
+            sources,
+            handling: LogHandling::Keep,
+            at_least: purged.max(Index(1)),
+            committed,
         })
     }
 }
