@@ -28,11 +28,11 @@ class RepairSpace(unittest.TestCase):
         self.other.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=[binary])
         self.other.await_conversion()
 
-    def join(self, batches=8, others=BINARY, **variables):
+    def join(self, batches=8, others=BINARY, flags=PURGE_EAGERLY, **variables):
         self.form(others)
         self.node.data.mkdir()
         command = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT.format(192), self.node.data, BINARY]
-        self.node.start(f"--join={self.leader.peer}", *PURGE_EAGERLY, command=command, variables=variables)
+        self.node.start(f"--join={self.leader.peer}", *flags, command=command, variables=variables)
         self.node.until("the join", lambda: sum(member["voter"] for member in self.node.status()["members"]) == 3)
         self.disk = Path(f"/proc/{self.node.process.pid}/root{self.node.data}")
         for batch in range(batches):
@@ -77,6 +77,8 @@ class RepairSpace(unittest.TestCase):
         self.node.process.send_signal(signal.SIGCONT)
         self.node.until("the installation", lambda: "installed a snapshot" in self.node.log.read_text(), interval=0.1)
         self.assertIn("to make space", self.node.log.read_text())
+        # The space may not suffice for a second log.
+        self.assertNotIn("set aside", self.node.log.read_text())
         self.model.check(self.node)
         (self.disk / "ballast").unlink()
         self.node.until("the free space", lambda: self.node.metric("disk_free_bytes") > 2 * RESERVE)
