@@ -8,7 +8,6 @@ use machine::{Catalog, NodeId, Problem, ProblemKind, Serving};
 use super::handle::Handle;
 use crate::migration::monitor::incoming::recorded_problem;
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
-use crate::state::cluster_reports::Period;
 use crate::storage::jobs::Job;
 
 /// Returns all problems that this node reports.
@@ -16,8 +15,8 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     let (state, catalog) = (&handle.applied_state, &summary.catalog);
     let mut problems = in_state(summary, &state.duplicates());
     if handle.group.is_leader() {
-        let (period, now) = (Period::of(catalog), handle.metrics.clock.now());
-        let reported = state.cluster_reports.problems(period, now).into_iter();
+        let now = handle.metrics.clock.now();
+        let reported = state.cluster_reports.problems(catalog, now).into_iter();
         problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
     }
     problems.extend(handle.vitals.problems(handle.metrics.clock.now()));

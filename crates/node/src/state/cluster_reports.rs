@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use environment::Instant;
 use machine::limits::{MANIFEST_ITEMS_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX};
-use machine::{Catalog, ChangeId, ClusterId, Index, PeerReport, Problem};
+use machine::{Catalog, ChangeId, ClusterId, Index, PeerReport, Problem, ProblemKind};
 use parking_lot::Mutex;
 
 /// Time after which a report is ignored.
@@ -109,8 +109,9 @@ impl ClusterReports {
         Some((now - current.at, current.report.clone()))
     }
 
-    /// Returns this node's own findings in `period`, followed by those of other clusters.
-    pub fn problems(&self, period: Period, now: Instant) -> Vec<Problem> {
+    /// Returns this node's own findings in the current period, followed by those of other clusters.
+    pub fn problems(&self, catalog: &Catalog, now: Instant) -> Vec<Problem> {
+        let period = Period::of(catalog);
         let own = Some(self.findings()).filter(|findings| findings.period == period);
         let mut problems = own.unwrap_or_default().problems;
         let received = self.received.lock();
@@ -118,15 +119,29 @@ impl ClusterReports {
             let relayed = |Problem { kind, message }: &Problem| {
                 kind.with(format!("cluster {} reports: {message}", cluster.name()))
             };
-            problems.extend(report.problems.iter().map(relayed));
+            // A finalization breaks the reverse migrations before it stops them, and their cluster may then be shut down.
+            let is_finalized = is_finalized_source(catalog, *cluster);
+            let is_relevant = |it: &&Problem| !is_finalized || it.kind == ProblemKind::SplitBrain;
+            problems.extend(report.problems.iter().filter(is_relevant).map(relayed));
         }
         problems
     }
 }
 
+/// Returns whether this cluster has permanently taken over from `cluster`, and no new migration connects the two.
+fn is_finalized_source(catalog: &Catalog, cluster: ClusterId) -> bool {
+    let is_stopping = (catalog.lineage.relatives.get(&cluster)).is_some_and(|it| it.cleanup.is_some());
+    let is_connected = || {
+        catalog.revertible_takeovers().any(|(_, it)| it.plan.cluster == cluster)
+            || catalog.journals.values().any(|it| it.readers.contains_key(&cluster))
+            || catalog.migrations().any(|(.., it)| it.plan.cluster == cluster)
+    };
+    catalog.serves() && catalog.cluster.service.predecessors.contains(&cluster) && (is_stopping || !is_connected())
+}
+
 #[cfg(test)]
 mod tests {
-    use machine::{ProblemKind, Serving};
+    use machine::Serving;
 
     use super::*;
 
@@ -141,12 +156,28 @@ mod tests {
         for sender in 0..=SUCCESSORS_MAX as u64 {
             reports.exchange(ClusterId(sender), report.clone(), period, start);
         }
-        let problems = reports.problems(period, start);
+        let problems = reports.problems(&Catalog::default(), start);
         assert_eq!(problems.len(), SUCCESSORS_MAX * REPORTED_PROBLEMS_MAX);
         let message = &problems[0].message;
         assert!(message.len() < 3 * REASON_BYTES_MAX && !message.contains(char::is_control));
-        assert_eq!(reports.problems(period, start + REPORT_LIFETIME), []);
+        assert_eq!(reports.problems(&Catalog::default(), start + REPORT_LIFETIME), []);
         assert_eq!(reports.report_of(ClusterId(0), period, start + REPORT_LIFETIME), None);
+    }
+
+    #[test]
+    fn finalized_source_reports_only_split_brain() {
+        let (reports, source, now) = (ClusterReports::default(), ClusterId(7), Instant::default());
+        let kinds = [ProblemKind::MigrationStalled, ProblemKind::SplitBrain];
+        let report = PeerReport {
+            problems: kinds.map(|kind| kind.with(String::new())).into(),
+            ..PeerReport::default()
+        };
+        reports.exchange(source, report, Period::default(), now);
+        let relayed = |catalog: &Catalog| Vec::from_iter(reports.problems(catalog, now).iter().map(|it| it.kind));
+        let mut catalog = Catalog::default();
+        assert_eq!(relayed(&catalog), kinds);
+        catalog.cluster.service.predecessors.insert(source);
+        assert_eq!(relayed(&catalog), [ProblemKind::SplitBrain]);
     }
 
     #[test]
@@ -168,11 +199,11 @@ mod tests {
                 ..Findings::default()
             });
             assert_eq!(reports.exchange(other, report.clone(), before, now), report);
-            assert_eq!(reports.problems(before, now).len(), 2);
+            assert_eq!(reports.problems(&catalog, now).len(), 2);
 
             (catalog.cluster.service.fences, catalog.cluster.service.serving) = (1, serving);
             let after = Period::of(&catalog);
-            assert_eq!(reports.problems(after, now), []);
+            assert_eq!(reports.problems(&catalog, now), []);
             assert_eq!(reports.report_of(other, after, now), None);
             let empty = PeerReport::default();
             assert_eq!(reports.exchange(other, empty.clone(), after, now), empty);
