@@ -133,6 +133,9 @@ fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithou
             crate::tables::checks::begin_missing(catalog, &name);
         }
     }
+    if level == Feature::RepeatedFields.level() {
+        crate::tables::moves::rescan_picked_fields(catalog);
+    }
     if level == Feature::StackedReleases.level() {
         crate::apps::releases::migrations::record_open(catalog);
     }

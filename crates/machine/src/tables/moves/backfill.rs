@@ -13,8 +13,8 @@ use crate::tables::model::remainders::rows::RECORD;
 use crate::tables::remainders::{Contents, stores};
 use crate::tables::steps;
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, StateError,
-    StateRead, Stop, StoredMove, refused,
+    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, MoveProgram, PendingMove, RunningMoves,
+    StateError, StateRead, Stop, StoredMove, refused,
 };
 
 /// Returns the next backfill batch for an application's moves or steps, of at most `rows` rows, if one is due.
@@ -60,6 +60,25 @@ fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
         first: one.samples.first().cloned(),
     };
     (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { pending: ahead })
+}
+
+/// Restarts the backfills that may have dropped a repeated field before [`crate::Feature::RepeatedFields`] was enabled.
+pub(crate) fn rescan_picked_fields(catalog: &mut Catalog) {
+    for (name, moves) in catalog.moves.iter_mut() {
+        let Some(moving) = moves.running.as_mut().filter(|it| !it.switched) else {
+            continue;
+        };
+        let picks = |one: &StoredMove| matches!(one.spec.forward.document, Some(MoveProgram::Pick { .. }));
+        let sources = Vec::from_iter(moving.moves.iter().filter(|it| picks(it)).map(|it| it.from));
+        for one in moving.moves.iter_mut().filter(|it| sources.contains(&it.from)) {
+            one.reached.clear();
+            (one.scanned, one.done, moving.approved) = (0, None, false);
+            // The first move of each source counts its discarded values again.
+            if let Some(discards) = catalog.discards.get_mut(name).filter(|it| it.change == moving.change) {
+                discards.tables.remove(&one.spec.from);
+            }
+        }
+    }
 }
 
 /// Returns the next groups to restore to a move's target table, if this is the last move into that table.

@@ -23,8 +23,8 @@ use crate::{
     limits,
 };
 
-pub(crate) use backfill::blockers;
 pub use backfill::next_move;
+pub(crate) use backfill::{blockers, rescan_picked_fields};
 pub use spec::planned;
 pub(crate) use spec::{check_due, performed};
 pub(crate) use warnings::warnings;

@@ -135,13 +135,17 @@ fn level_raise_finds_earlier_partial_rows() {
 
 #[test]
 fn repeated_field_blocks_the_switch() {
-    for (level, failed) in [(4, 0), (5, 2)] {
+    for (level, is_raised, failed) in [(4, false, 0), (4, true, 2), (5, false, 2)] {
         let mut run = Run::with_notes_at(
             Level(level),
             &[("a", r#"{"color":"red","color":"blue"}"#), ("b", WHOLE)],
         );
         let change = run.plan_moves(&["notes", "colors"], split_by_fields(), false);
         while run.move_rows(10) {}
+        if is_raised {
+            enable(&mut run, Feature::RepeatedFields);
+            while run.move_rows(10) {}
+        }
         assert_eq!(
             blocking_moves(&run, change).iter().map(|it| it.failed).sum::<u64>(),
             failed
