@@ -4,9 +4,11 @@
 //! reply names the version that ran the command.
 
 mod checks;
+mod discards;
 mod fields;
 mod held;
 mod hotfix;
+mod repeats;
 pub(super) mod steps;
 mod unchecked;
 mod unconverted;
@@ -32,6 +34,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     held::run(context, &client).await?;
     unchecked::run(context, &client).await?;
     unconverted::run(context, &client).await?;
+    repeats::run(context, &client).await?;
+    discards::run(context, &client).await?;
     loop {
         checks::run(context, &client).await?;
         variants::run(context, &client).await?;
@@ -46,9 +50,11 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 pub(super) fn versions() -> Vec<NativeApplication> {
     let mut all = Vec::new();
     all.extend(checks::versions());
+    all.extend(discards::versions());
     all.extend(fields::versions());
     all.extend(hotfix::versions());
     all.extend(held::versions());
+    all.extend(repeats::versions());
     all.extend(unchecked::versions());
     all.extend(unconverted::versions());
     all.extend(variants::versions());
