@@ -111,7 +111,7 @@ async fn produce(context: &Context, numbers: Range<u64>) -> anyhow::Result<Resul
         topics: vec![(topic.as_str().into(), vec![(0, batch::encode(&records, None))])],
         ..Produce::default()
     };
-    let response = Connection::to_any(context).await?.call(&request).await?;
+    let response = Connection::to_leader_of(context, &topic).await?.call(&request).await?;
     let produced = &response.topics[0].1[0];
     if produced.code == Code::INVALID_RECORD {
         return Ok(Err((FAILS_ALONE, format!("a batch was rejected: {produced:?}"))));

@@ -30,10 +30,15 @@ impl Connection {
         Connection::open(context, &address.to_string()).await
     }
 
-    /// Connects to the broker that leads the topic's partitions.
+    /// Connects to the broker that leads the partitions of [`TOPIC`].
     pub async fn to_leader(context: &Context) -> anyhow::Result<Connection> {
+        Connection::to_leader_of(context, TOPIC).await
+    }
+
+    /// Connects to the broker that leads a topic's partitions. It need not be one of the bootstrap brokers.
+    pub async fn to_leader_of(context: &Context, topic: &str) -> anyhow::Result<Connection> {
         let request = Metadata {
-            topics: Some(vec![TOPIC.into()]),
+            topics: Some(vec![topic.into()]),
             may_create: false,
             ..Metadata::default()
         };
