@@ -27,7 +27,9 @@ impl Source {
             part.push_str(line);
             let closing = || format!("{}}}\n", &line[..line.len() - line.trim_start().len()]);
             let mut words = line.split_whitespace();
-            if end.is_none() && words.find(|it| !it.starts_with("pub") && *it != "async") == Some("fn") {
+            // The second word of `pub(in path)` ends with a parenthesis.
+            let is_qualifier = |word: &&str| word.starts_with("pub") || word.ends_with(')') || *word == "async";
+            if end.is_none() && words.find(|it| !is_qualifier(it)) == Some("fn") {
                 signature = Some(closing());
             }
             // The arms of a match cannot return different opaque types.
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     const TEXT: &str =
-        "const A: u8 = 1;\nfn b() -> impl T {\n    2\n}\nimpl C {\n    pub fn d(\n    ) {\n        3\n    }\n}\n";
+        "const A: u8 = 1;\nfn b() -> impl T {\n    2\n}\nimpl C {\n    pub(in e) fn d(\n    ) {\n        3\n    }\n}\n";
 
     #[test]
     fn only_plain_bodies_are_combined() {

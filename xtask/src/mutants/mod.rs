@@ -2,7 +2,8 @@
 //!
 //! A mutant is a patch. It may also change openraft, whose source is then copied to `vendored`. If its description has a
 //! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count. Otherwise, a line
-//! `Scenario: NAME` names a scenario to run before the seeds. A line `Suite: NAME` selects the suite of the seeds.
+//! `Scenario: NAME` names a scenario to run before the seeds. A line `Suite: NAME` selects the suite of the seeds, and
+//! a line `Known seed: N` names one of them to run first.
 
 mod combine;
 
@@ -50,7 +51,11 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
             build(root, &tree)?;
         }
         let name = name_of(&patch);
-        if let Some(by) = is_found(&tree, &name, &std::fs::read_to_string(&patch)?)? {
+        let text = std::fs::read_to_string(&patch)?;
+        if let Some(by) = is_found(&tree, &name, &text)? {
+            if combined.contains(&patch) {
+                require_passing_seed(&tree, &text, &by)?;
+            }
             println!("mutants: {name}: found by {by}");
         } else {
             println!("mutants: {name}: survived");
@@ -106,10 +111,10 @@ fn field<'a>(patch: &'a str, label: &str) -> Option<&'a str> {
     description.find_map(|line| line.strip_prefix(label)).map(str::trim)
 }
 
-/// Returns the number in the description's `Seeds:` line, if there is one.
-fn seed_limit(patch: &str) -> anyhow::Result<Option<u32>> {
-    let limit = field(patch, "Seeds:").map(str::parse).transpose();
-    limit.context("a mutant's `Seeds:` line must contain a number")
+/// Returns the number in the description's line that starts with `label`, if there is such a line.
+fn number(patch: &str, label: &str) -> anyhow::Result<Option<u32>> {
+    let number = field(patch, label).map(str::parse).transpose();
+    number.with_context(|| format!("a mutant's `{label}` line must contain a number"))
 }
 
 /// Reports every mutant whose patch no longer applies.
@@ -237,17 +242,10 @@ fn build(root: &Path, tree: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
+/// Returns the first violation.
 fn is_found(tree: &Path, name: &str, patch: &str) -> anyhow::Result<Option<String>> {
-    let seed_limit = seed_limit(patch)?;
-    let violation = |arguments: &[&str]| -> anyhow::Result<Option<String>> {
-        let stdout = Command::new(tree.join("target/debug/sim"))
-            .env(combine::VARIABLE, name)
-            .args(arguments)
-            .output()?;
-        let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
-        Ok(stdout.lines().find(|line| is_violation(line)).map(str::to_owned))
-    };
+    let seed_limit = number(patch, "Seeds:")?;
+    let violation = |arguments: &[&str]| first_violation(tree, name, arguments);
     if let (None, Some(name)) = (seed_limit, field(patch, "Scenario:")) {
         let file = tree.join(format!("crates/sim/scenarios/{name}.txt"));
         anyhow::ensure!(file.exists(), "the mutant's scenario {name} does not exist");
@@ -255,14 +253,44 @@ fn is_found(tree: &Path, name: &str, patch: &str) -> anyhow::Result<Option<Strin
             return Ok(Some(found));
         }
     }
-    let suite = field(patch, "Suite:").unwrap_or("general");
-    let by_seed = violation(&["--suite", suite, "--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
+    let suite = suite(patch);
+    let seeds = seed_limit.unwrap_or(SEEDS);
+    if let Some(known) = number(patch, "Known seed:")?.filter(|it| (1..=seeds).contains(it))
+        && let Some(found) = violation(&["--suite", suite, "--first", &known.to_string(), "--seeds", "1"])?
+    {
+        return Ok(Some(found));
+    }
+    let by_seed = violation(&["--suite", suite, "--seeds", &seeds.to_string()])?;
     if by_seed.is_some() || seed_limit.is_some() {
         return Ok(by_seed);
     }
     let scenarios = files(&tree.join("crates/sim/scenarios"))?;
     let scenarios: Vec<&str> = scenarios.iter().filter_map(|path| path.to_str()).collect();
     violation(&[&["scenario"], &scenarios[..]].concat())
+}
+
+/// Fails if `violation` is that of a seed that also fails in the shared build without a mutant.
+fn require_passing_seed(tree: &Path, patch: &str, violation: &str) -> anyhow::Result<()> {
+    if let Some((seed, _)) = violation.strip_prefix("seed ").and_then(|rest| rest.split_once(':'))
+        && let Some(found) = first_violation(tree, "", &["--suite", suite(patch), "--first", seed, "--seeds", "1"])?
+    {
+        bail!("the suite {} fails without a mutant: {found}", suite(patch));
+    }
+    Ok(())
+}
+
+fn suite(patch: &str) -> &str {
+    field(patch, "Suite:").unwrap_or("general")
+}
+
+/// Runs the simulator with the mutant `name`.
+fn first_violation(tree: &Path, name: &str, arguments: &[&str]) -> anyhow::Result<Option<String>> {
+    let output = Command::new(tree.join("target/debug/sim"))
+        .env(combine::VARIABLE, name)
+        .args(arguments)
+        .output()?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    Ok(stdout.lines().find(|line| is_violation(line)).map(str::to_owned))
 }
 
 /// Returns whether a line of the simulator's output reports a failing seed, a failing scenario, or a scenario whose
@@ -278,6 +306,7 @@ mod tests {
 
     #[test]
     fn seed_limit_comes_from_description() {
+        let seed_limit = |patch| number(patch, "Seeds:");
         assert_eq!(seed_limit("A bug.\nSeeds: 300\n\ndiff --git a b\n").unwrap(), Some(300));
         assert_eq!(seed_limit("A bug.\n\ndiff --git a b\nSeeds: 300\n").unwrap(), None);
         assert!(seed_limit("Seeds: many\n").is_err());
