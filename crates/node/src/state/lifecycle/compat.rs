@@ -3,7 +3,8 @@
 
 pub(super) const DIVERGED: &str = "divergence: ";
 const AUTOMATIC: &str = "log damage: ";
-pub(super) const BEHIND: &str = "behind the leader: ";
+/// It begins with [`AUTOMATIC`], so that a released binary does not take the rebuild for an operator's order.
+pub(super) const BEHIND: &str = "log damage: none, but behind the leader: ";
 
 /// Returns the reason to store for the automatic repair of `damage`.
 pub(super) fn automatic_reason(damage: &str) -> String {
@@ -11,7 +12,7 @@ pub(super) fn automatic_reason(damage: &str) -> String {
 }
 
 pub(super) fn is_automatic(reason: &str) -> bool {
-    reason.starts_with(AUTOMATIC) || reason.starts_with(BEHIND)
+    reason.starts_with(AUTOMATIC)
 }
 
 /// Releases up to 0.4.0 store no mark, so their two reasons are recognized too.
